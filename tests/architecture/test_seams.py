@@ -123,7 +123,7 @@ ALLOWED: dict[str, dict[str, str]] = {
         "trioetcd/cli/util/commands/certs.py": "certificates are valid from now on",
         "trioetcd/cli/util/cluster/contents.py": "the type of a time handed in",
         "trioetcd/cli/util/cluster/directory.py": "certificates are valid from now on",
-        "trioetcd/cli/util/cluster/installation.py": "certificates may have expired",
+        "trioetcd/cli/util/cluster/installation.py": "certificates expire; waits for the member",
         "trioetcd/cli/util/commands/database.py": "how long a defragmentation took",
         "trioetcd/cli/util/archive_clocks.py": "the age of an archive",
         "trioetcd/cli/util/archive_versions.py": "this machine's clock checks an archive's",

@@ -32,6 +32,7 @@ class FakeHost(Host):
         self.failing = "nothing"
         self.has_user = False
         self.has_mount = True
+        self.states: list[str] = []  # of the service, until the member serves its metrics
         for directory in ("etc/systemd/system", "var/lib", "mnt/backup"):
             (root / directory).mkdir(parents=True)
 
@@ -41,8 +42,13 @@ class FakeHost(Host):
     def is_mounted(self, directory: str) -> bool:
         return self.has_mount
 
+    def has_metrics(self, address: Address) -> bool:
+        return not self.states
+
     def run(self, *command: str, **_: object) -> str:
         self.commands.append(" ".join(command))
+        if command[:2] == ("systemctl", "show"):
+            return f"{self.states.pop(0)}\n"
         is_unknown = command == ("getent", "passwd", "etcd") and not self.has_user
         if self.failing in self.commands[-1] or is_unknown:
             raise CommandFailed("it has failed")
@@ -117,7 +123,7 @@ def test_the_sandbox_shows_a_program_in_a_home_directory(host, folder):
         read_folder(folder, Path("/opt/my tools/trioetcd"))
 
 
-def test_only_a_joining_member_is_waited_for(host, folder, run, monkeypatch, tmp_path):
+def test_only_a_joining_member_has_to_get_ready(host, folder, run, monkeypatch, tmp_path):
     install(host, folder).start()
     assert host.commands[-1] == "systemctl start --no-block trioetcd.service"
     monkeypatch.chdir("c")
@@ -125,6 +131,21 @@ def test_only_a_joining_member_is_waited_for(host, folder, run, monkeypatch, tmp
     other = FakeHost(tmp_path / "other")
     install(other, folder.with_name("d")).start()
     assert other.commands[-1] == "systemctl start trioetcd.service"
+
+
+def test_an_initial_member_is_waited_for_until_it_runs(host, folder, monkeypatch):
+    monkeypatch.setattr(f"{Installation.__module__}.POLL_SECONDS", 0)
+    installation = install(host, folder)
+    host.states = ["dead", "start", "start"]
+    installation.start()
+    assert host.states == []
+    host.states = ["start", "auto-restart"]
+    with pytest.raises(CommandFailed, match=r"did not start; .* has exited"):
+        installation.start()
+    monkeypatch.setattr(f"{Installation.__module__}.STEP_SECONDS", -1)
+    host.states = ["start"]
+    with pytest.raises(CommandFailed, match=r"did not start; .* still starting"):
+        installation.start()
 
 
 @pytest.mark.parametrize(

@@ -21,6 +21,7 @@ def run(lab: Lab) -> None:
         first, *_, application = machines
         patroni = Patroni(application, first)
         _install(machines)
+        _check_failed_start(machines[3])
         manual.follow("security.md", "Add users", machines)
         patroni.install()
         for section in ("Save a snapshot", "A snapshot every hour"):
@@ -69,6 +70,24 @@ def _check_refusal(machine: Machine, admin: Machine) -> None:
         test -z "$(getent passwd etcd; find /etc/systemd -name 'trioetcd*')"
         test $(stat -c %u /mnt/etcd-backup) = 0
         test ! -e /etc/etcd
+    """)
+
+
+def _check_failed_start(machine: Machine) -> None:
+    report(f"{machine.name} reports an initial member that fails in its sandbox")
+    status, printed = machine.run(f"""
+        cd /root
+        echo ETCD_AUDIT_LOG=/srv/audit.log >more.env
+        trioetcd util cluster init other a={machine.address} b=10.0.0.99 --settings more.env
+        trioetcd util cluster install other/machines/a
+    """)
+    assert status, printed
+    assert "the member has exited" in printed, printed
+    machine.shell("""
+        systemctl disable --now trioetcd
+        rm -r /var/lib/etcd /etc/etcd /etc/systemd/system/trioetcd*
+        userdel etcd
+        rm -r /var/log/etcd
     """)
 
 

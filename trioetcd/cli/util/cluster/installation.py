@@ -8,13 +8,15 @@ contents are accepted, so the command can also be repeated after a power cut.
 from __future__ import annotations
 
 import datetime
+import http.client
 import os
 import shlex
 import stat
 import subprocess
 import sys
+import time
 from collections.abc import Iterable, Mapping
-from contextlib import ExitStack, suppress
+from contextlib import ExitStack, closing, suppress
 from dataclasses import dataclass
 from pathlib import Path
 from typing import NamedTuple
@@ -26,7 +28,7 @@ from trioetcd.cli.util.cluster import contents, settings, trial
 from trioetcd.cli.util.cluster.contents import SERVICE, SETTINGS, UNITS
 from trioetcd.cli.util.cluster.directory import PUBLIC, text_of
 from trioetcd.cli.util.cluster.settings import CONFIGURATION, PLAIN_WORD, ROOT_PASSWORD
-from trioetcd.wire.net.network import reason
+from trioetcd.wire.net.network import Address, parse_url, reason
 from trioetcd.wire.support.durable_files import PRIVATE, make_directory, write_files
 from trioetcd.wire.support.portability import os_files
 
@@ -36,6 +38,8 @@ PROGRAM_IN_UNITS = "/opt/trioetcd/bin/trioetcd"
 FOR_THE_MEMBER = 0o640  # the file belongs to root, so that the member cannot change it
 OPEN_DIRECTORY = 0o755
 STEP_SECONDS = 120.0  # for another program; a mount or a bucket may hang
+METRICS_SECONDS = 2.0
+POLL_SECONDS = 0.25  # far below the unit's RestartSec, so that no failure goes unseen
 HIDDEN_BY_SANDBOX = ("/home", "/root", "/run/user", "/tmp", "/var/tmp")
 _SYSTEM_PATH = "/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin"
 
@@ -56,6 +60,16 @@ class Host:
         table = Path("/proc/self/mountinfo").read_text(errors="replace")
         points = {line.split()[4] for line in table.splitlines()} - {"/"}
         return _is_within(os.path.realpath(directory), points)
+
+    def has_metrics(self, address: Address) -> bool:
+        """Whether the member serves metrics, as it does once it has opened all of its files."""
+        host = "127.0.0.1" if address.host == "0.0.0.0" else address.host
+        connection = http.client.HTTPConnection(host, address.port, timeout=METRICS_SECONDS)
+        with suppress(OSError, http.client.HTTPException), closing(connection):
+            connection.request("GET", "/metrics")
+            with connection.getresponse() as response:
+                return response.status == http.client.OK
+        return False
 
     def run(
         self,
@@ -188,15 +202,33 @@ class Installation:
             self._undo.pop_all()
 
     def start(self) -> None:
-        """Wait only for a member that joins: an initial one needs machines that are yet to come."""
-        no_wait = [] if self._folder.joins else ["--no-block"]
+        """Start the member, and wait as far as it can get by itself.  Raises CommandFailed."""
         try:
-            self._host.run("systemctl", "start", *no_wait, SERVICE, seconds=None)
+            if self._folder.joins:
+                self._host.run("systemctl", "start", SERVICE, seconds=None)
+            else:
+                self._host.run("systemctl", "start", "--no-block", SERVICE)
+                self._wait_for_initial_member()
         except CommandFailed as error:
             raise CommandFailed(
                 f"{self._folder.name} is installed, but did not start; `journalctl -u trioetcd` "
                 f"shows why, and systemd keeps trying: {error.text}"
             ) from error
+
+    def _wait_for_initial_member(self) -> None:
+        """It becomes ready only with a majority, whose machines may be yet to come."""
+        urls = self._folder.variables.get("ETCD_LISTEN_METRICS_URLS", "").split(",")
+        plain = [parse_url(url) for url in urls if url.startswith("http://")]
+        if not plain:  # the operator has edited the folder, and nothing shows the progress
+            return
+        deadline = time.monotonic() + STEP_SECONDS
+        while not self._host.has_metrics(plain[0]):
+            state = self._host.run("systemctl", "show", "--value", "--property=SubState", SERVICE)
+            if state.startswith("auto-restart"):
+                raise CommandFailed("the member has exited")
+            if time.monotonic() > deadline:
+                raise CommandFailed(f"the member is still starting after {STEP_SECONDS:.0f} s")
+            time.sleep(POLL_SECONDS)
 
     # -- Checks
 
