@@ -194,6 +194,17 @@ def test_the_user_gets_the_id_that_owns_the_backup(host, folder):
     assert any(f"--uid={owner} " in command for command in host.commands)
 
 
+def test_the_user_otherwise_gets_the_same_id_on_every_machine(host, folder):
+    host.failing = "getent passwd 379"
+    install(host, folder)
+    assert any("--uid=379 " in command for command in host.commands)
+
+
+def test_no_other_users_id_is_shared(host, folder):
+    install(host, folder)
+    assert not any("--uid" in command for command in host.commands)
+
+
 @pytest.mark.parametrize("had_user", [False, True])
 @pytest.mark.parametrize("failing", ["version", "cluster.trial", "daemon-reload", "enable"])
 def test_a_failed_step_leaves_the_machine_as_it_was(host, folder, failing, had_user):
@@ -242,6 +253,15 @@ async def test_the_trial_refuses_only_the_backup_of_another_cluster(tmp_path):
 async def test_the_trial_refuses_a_destination_that_cannot_be_written(tmp_path):
     (tmp_path / "file").touch()
     with pytest.raises(CommandFailed, match="cannot write its backup"):
+        await try_settings(settings_with(tmp_path / "file"), is_behind_nat=False)
+
+
+async def test_the_trial_names_another_owner_of_the_destination(tmp_path, monkeypatch):
+    (tmp_path / "file").touch()
+    owner = tmp_path.stat().st_uid
+    monkeypatch.setattr(os, "getuid", lambda: owner + 1)
+    monkeypatch.setattr(os, "access", lambda *_: False)
+    with pytest.raises(CommandFailed, match=f"belongs to the ID {owner}, .* have {owner + 1} here"):
         await try_settings(settings_with(tmp_path / "file"), is_behind_nat=False)
 
 

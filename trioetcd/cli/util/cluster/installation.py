@@ -33,6 +33,9 @@ from trioetcd.wire.support.durable_files import PRIVATE, make_directory, write_f
 from trioetcd.wire.support.portability import os_files
 
 USER = "etcd"
+# Distributions give out system IDs from 100 upwards and from 999 downwards, so the next free one
+# differs between machines, whereas this one is nearly always free.
+USUAL_USER_ID = 379
 UNIT_DIRECTORY = "/etc/systemd/system"
 PROGRAM_IN_UNITS = "/opt/trioetcd/bin/trioetcd"
 FOR_THE_MEMBER = 0o640  # the file belongs to root, so that the member cannot change it
@@ -278,11 +281,11 @@ class Installation:
         return Account(int(user), int(group))
 
     def _create_account(self) -> Account:
-        """A shared directory knows its owner only by number, so the user gets that number."""
+        """A shared directory knows its owner only by number, so all machines need the same."""
         options = ["--system", "--user-group", f"--home-dir={settings.DATA}"]
-        owner = str(self._host.path(self._backup).stat().st_uid) if self._backup else ""
-        if owner and not self._account(owner):
-            options.append(f"--uid={owner}")
+        owner = [self._host.path(self._backup).stat().st_uid] if self._backup else []
+        if free := [one for one in (*owner, USUAL_USER_ID) if not self._account(str(one))]:
+            options.append(f"--uid={free[0]}")
         self._host.run("useradd", *options, "--shell=/usr/sbin/nologin", USER)
         self._undo.callback(self._remove_account)
         if account := self._account():

@@ -9,6 +9,7 @@ from __future__ import annotations
 import os
 import sys
 from collections.abc import Mapping, Sequence
+from contextlib import suppress
 
 import trio
 
@@ -68,9 +69,8 @@ def _try_backup(node: NodeSettings) -> None:
         clusters = {history.cluster_id for history in histories_in(destination.folders())}
         try_file(destination, f"{WRITE_CHECK}{member_id(node.peer_urls, node.cluster_token):x}")
     except BackupError as error:
-        raise CommandFailed(
-            f"the member, whose user has the ID {os.getuid()}, cannot write its backup: {error}"
-        ) from error
+        advice = _advice_on_owner(str(node.backup_to))
+        raise CommandFailed(f"the member cannot write its backup: {error}{advice}") from error
     members = initial_members(node.initial_cluster, node.cluster_token).values()
     if clusters and not node.join and cluster_id(one.id for one in members) not in clusters:
         raise CommandFailed(
@@ -78,6 +78,18 @@ def _try_backup(node: NodeSettings) -> None:
             "a new one: give this cluster a destination of its own, or see `trioetcd manual backup "
             "'Rebuild on new machines'`"
         )
+
+
+def _advice_on_owner(directory: str) -> str:
+    with suppress(OSError):  # a bucket has no owner
+        owner = os.stat(directory).st_uid
+        if owner != os.getuid() and not os.access(directory, os.W_OK):
+            return (
+                f"; the directory belongs to the ID {owner}, but the user etcd would have "
+                f"{os.getuid()} here: choose an ID that suits all machines, and give it to that "
+                "user (`useradd --system --uid`, or `usermod --uid`) and to the directory"
+            )
+    return ""
 
 
 def main(arguments: Sequence[str]) -> str | None:
