@@ -115,6 +115,8 @@ def _add_and_remove(machines: Sequence[Machine]) -> None:
     _check_audit_log(added, first)
     _check_restart_after_crash(second, first)
     manual.follow("members.md", "Remove a member", machines)
+    report(f"{added.name} accepts the folder of another cluster")
+    added.shell("trioetcd util cluster install --no-start /root/other/machines/a")
 
 
 def _replace_machine(machines: Sequence[Machine]) -> None:

@@ -236,15 +236,21 @@ class Installation:
     # -- Checks
 
     def _refuse_existing(self) -> None:
-        variables, guide = self._folder.variables, "`trioetcd manual members 'Replace a member'`"
+        variables = self._folder.variables
         for directory in filter(None, map(variables.get, ("ETCD_DATA_DIR", "ETCD_WAL_DIR"))):
             if not _is_empty(self._host.path(directory)):
-                raise CommandFailed(f"this machine already has data in {directory}; see {guide}")
+                raise CommandFailed(
+                    f"this machine already has data in {directory}; see `trioetcd manual members "
+                    "'Replace a member'`"
+                )
         for name, data in reversed([*self._folder.files.items()]):
             path = self._host.path(name)
             is_leftover = path.name != SETTINGS and path.is_file() and path.read_bytes() == data
             if os.path.lexists(path) and not is_leftover:
-                raise CommandFailed(f"this machine already has settings in {name}; see {guide}")
+                raise CommandFailed(
+                    f"this machine already has settings in {name}; if they are obsolete, clear it "
+                    "as in `trioetcd manual members 'Remove a member'`"
+                )
 
     def _check_backup_directory(self) -> None:
         directory, variables = self._backup, self._folder.variables
