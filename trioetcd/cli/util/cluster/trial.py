@@ -54,7 +54,8 @@ async def _require_own_address(node: NodeSettings) -> None:
             continue
     raise CommandFailed(
         f"this is the folder of {node.name}, but {address.host} is not an address of this machine: "
-        f"copy the right folder, or add {BEHIND_NAT} if that address is forwarded to this machine"
+        f"copy the right folder, or add {BEHIND_NAT} if that address is forwarded to this machine; "
+        "if it is mistyped, see `trioetcd manual install 'Start the members'`"
     )
 
 
