@@ -160,6 +160,7 @@ def test_a_mistake_is_named_and_nothing_is_written(run, tmp_path, arguments, cau
     [
         ("# note\nexport AWS_KEY=secret", "more.env, line 2"),
         ('AWS_KEY="secret', "more.env, line 1"),
+        ("AWS_KEY=secret # note", "line 1: put the comment"),
         ("ETCD_NAME=a", "ETCD_NAME cannot be among"),
         ("ETCD_CLIENT_CERT_AUTH=false", "cannot be among"),
         ("ETCD_FORCE_NEW_CLUSTER=true", "cannot be among"),

@@ -79,6 +79,10 @@ def parse_settings(text: str, source: str) -> dict[str, str]:
                 "`export` or backslashes"
             )
         name, value = setting.groups()
+        if re.match(r"""(?!["']).*\s#""", value):  # systemd would keep it as a part of the value
+            raise CommandFailed(
+                f"{source}, line {number}: put the comment on a line of its own, or quote the value"
+            )
         found[name] = shlex.split(value)[0] if value.startswith(("'", '"')) else value.strip()
     return found
 
