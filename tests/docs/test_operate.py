@@ -211,6 +211,29 @@ def test_a_pasted_restore_never_starts_the_old_data(commands: str, has_old_data:
     assert ("systemctl start" in done.stdout) != has_old_data
 
 
+def paste(page: str, containing: str, stand_ins: str, folder: Path) -> str:
+    """Run a block as a terminal would, with its absolute paths below a folder."""
+    [commands] = [one.commands for one in blocks(OPERATE / page) if containing in one.commands]
+    script = f"{stand_ins}\n{re.sub('(?<=[ >])/(?=[a-z])', f'{folder}/', commands)}"
+    return subprocess.run(["bash", "-c", script], cwd=folder, capture_output=True, text=True).stdout
+
+
+def test_the_last_step_of_replacing_the_ca_can_be_repeated(tmp_path):
+    for age, folder in (("old", "root/prod/certs"), ("new", "root/prod/new/certs")):
+        (tmp_path / folder).mkdir(parents=True)
+        (tmp_path / folder / "ca.pem").write_text(f"{age}\n")
+        (tmp_path / folder / "infra1.pem").touch()
+    stand_ins = 'scp() { cat "$1"; }; trioetcd() { true; }'
+    for _ in range(2):
+        assert paste("security.md", "-until-", stand_ins, tmp_path) == "new\nnew\n"
+
+
+def test_a_move_to_an_existing_directory_leaves_the_member_running(tmp_path):
+    (tmp_path / "srv/etcd").mkdir(parents=True)
+    assert paste("install.md", "data.conf", 'systemctl() { echo "$@"; }', tmp_path) == ""
+    assert os.listdir(tmp_path) == ["srv"]
+
+
 @cache
 def texts_of_the_source() -> str:
     """Every string of the code; parts of one that are filled in are `…`."""
