@@ -112,6 +112,17 @@ async def test_a_silent_endpoint_that_is_no_member_is_reported(autojump_clock):
 
 
 @pytest.mark.slow
+async def test_a_silent_endpoint_may_be_a_member_that_is_yet_to_start(autojump_clock):
+    network, later = MemoryNetwork(), "http://127.0.0.1:7012"
+    terminal = Terminal(network)
+    async with open_node(NodeSettings(joinable=True), network=network, listen=[URL]):
+        await terminal.run("member", "add", "b", "--learner", "--peer-urls=http://127.0.0.1:7002")
+        done = await terminal.run("doctor", "--endpoints", f"{later},{URL}")
+    assert "has never started" in done.out
+    assert "is not in this cluster" not in done.out
+
+
+@pytest.mark.slow
 async def test_replicas_with_and_without_a_client_port_are_shown_with_their_lag(autojump_clock):
     network = MemoryNetwork()
     terminal = Terminal(network)

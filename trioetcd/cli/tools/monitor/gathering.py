@@ -132,12 +132,11 @@ async def look_again(session: Session, facts: ClusterFacts, seconds: float) -> N
 
 
 def _add_silent_outsiders(session: Session, facts: ClusterFacts) -> None:
-    """While a member is down or joining, a silent endpoint may be a URL of that member."""
-    unpublished = [one.ID for one in facts.unstarted]
-    unpublished += [
-        one.member_id for one in facts.replicas if facts.is_sent_snapshot(one.member_id)
-    ]
-    is_joining = any(map(facts.is_running, unpublished))
+    """While a member is down, joining or yet to start, a silent endpoint may be a URL of it."""
+    replicas = (one.member_id for one in facts.replicas)
+    is_joining = facts.unstarted or any(
+        map(facts.is_running, filter(facts.is_sent_snapshot, replicas))
+    )
     if not (is_joining or any(one.error for one in (*facts.members, *facts.replicas))):
         for endpoint in session.endpoints:
             reason = facts.silent.get(session.access.url(endpoint), "")
