@@ -5,6 +5,7 @@ import signal
 import subprocess
 import sys
 from collections.abc import Sequence
+from ipaddress import IPv4Address
 from pathlib import Path
 
 from tests.docs.machines import NAMES
@@ -67,8 +68,11 @@ class Machine:
         return Path(f"/proc/{self._init}/root/run/systemd/private").exists()
 
     def _connect(self) -> None:
-        cable = f"link add {self.name} up master {SWITCH} type veth peer eth0 netns {self._init}"
-        run("ip", *cable.split())
+        # With a random hardware address, a replacement would be unreachable for each machine that
+        # still has its predecessor in the ARP cache.
+        hardware = (b"\2\0" + IPv4Address(self.address).packed).hex(":")
+        card = f"eth0 address {hardware} netns {self._init}"
+        run("ip", *f"link add {self.name} up master {SWITCH} type veth peer {card}".split())
         self.shell(
             f"ip link set lo up; ip link set eth0 up; ip addr add {self.address}/24 dev eth0"
         )
