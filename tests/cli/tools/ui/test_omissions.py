@@ -53,6 +53,7 @@ async def test_a_pause_loses_no_change(page: Page, place):
     await page.click("button", "Pause")
     await put_many(client, "paused/", 1201)
     await page.shows("Paused; 1,201 new changes")
+    assert "Nothing has changed" not in await page.run("main.innerText")
     await page.click("button", "Go on")
     await page.shows("Live; 1,201 changes")
     await page.shows("Only the newest 1,000 are listed. Save writes all 1,201.")

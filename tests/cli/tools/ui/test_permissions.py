@@ -65,12 +65,29 @@ async def test_a_denial_names_the_user_and_the_right(browser, member: Server):
         await page.shows("mails")
         await go(page, "/c/default/watch?prefix=theirs/")
         await page.shows("the user “ann” lacks the right to read")
+        await go(page, "/c/default/watch")
+        await page.click(".notice a", "mine/")
+        await page.shows("Live; 0 changes")
         await go(page, "/c/default/keys?prefix=mine/&make=key")
         await page.write("input[aria-label=Key]", "theirs/new")
         await page.click("button", "Create")
         await page.shows("Nothing was changed")
         await page.shows("the user “ann” lacks the right to read and write this key")
         await page.click("a", "Cancel")  # or the browser would ask before it leaves the form
+
+
+async def test_a_changed_password_is_not_called_an_outage(browser, member: Server):
+    async with open_client(member.client_url) as client:
+        await enable_users(client, {"ann": ["mine/"]})
+    async with opened(browser, member, "--user=ann:secret") as page:
+        await go(page, "/c/default/watch?prefix=mine/")
+        await page.shows("Live; 0 changes")
+        async with open_client(member.client_url, user="root", password="secret") as root:
+            await root.auth.change_password("ann", "another")
+        for view in ("watch?prefix=mine/", "keys?prefix=mine/", "queues"):
+            await go(page, f"/c/default/{view}")
+            await page.shows("rejects the page's user name or password")
+            assert "does not answer" not in await page.run("main.innerText")
 
 
 async def test_facts_that_need_a_user_are_unknown_without_one(browser, member: Server):

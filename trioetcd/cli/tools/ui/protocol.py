@@ -123,18 +123,23 @@ def stream(work: Callable[[Send], Awaitable[None]]) -> HTTPResponse:
 
 
 def refusal_of(error: EtcdError | CommandFailed | Refusal) -> Refusal:
-    match error:
-        case Refusal():
-            return error
-        case CommandFailed() if cause_of(error.text) is Cause.DEADLINE:
+    if isinstance(error, Refusal):
+        return error
+    reason = error.text if isinstance(error, CommandFailed) else error_text(error)
+    match cause_of(reason):
+        case Cause.DEADLINE:
             return Refusal(
                 HTTPStatus.GATEWAY_TIMEOUT,
                 "The cluster does not answer. It may have no leader, or cannot be reached.",
             )
-        case CommandFailed():
-            return Refusal(HTTPStatus.BAD_GATEWAY, without_code(error.text))
+        case Cause.WRONG_PASSWORD:
+            return Refusal(
+                HTTPStatus.BAD_GATEWAY,
+                "The cluster rejects the page's user name or password. "
+                "Start `trioetcd ctl ui` again with a valid login.",
+            )
         case _:
-            return Refusal(HTTPStatus.BAD_GATEWAY, without_code(error_text(error)))
+            return Refusal(HTTPStatus.BAD_GATEWAY, without_code(reason))
 
 
 def without_code(reason: str) -> str:

@@ -46,6 +46,7 @@ class Wanted:
     number: int  # number of the watch in its page
     key: bytes
     end: bytes
+    prefix: bytes | None  # None for a single key
     revision: int  # it advances with the events that were sent
     has_records: bool
 
@@ -59,14 +60,15 @@ class Wanted:
                 HTTPStatus.BAD_REQUEST,
                 f"invalid watch {text!r}: expected key:REVISION:KEY or prefix:REVISION:PREFIX",
             )
-        start, end = (key_of(name), b"") if kind == "key" else prefix_range(key_of(name))
-        return cls(number, start, end, number_of(revision or "0"), kind == "records")
+        prefix = None if kind == "key" else key_of(name)
+        start, end = (key_of(name), b"") if prefix is None else prefix_range(prefix)
+        return cls(number, start, end, prefix, number_of(revision or "0"), kind == "records")
 
 
 async def watch(cluster: Cluster, query: Query, send_line: Send) -> None:
     """Run all watches of a page; each line has its watch's number and the revision it has reached.
 
-    A line without a number says that the cluster does not serve, or serves again.
+    A line without a number says why the cluster does not serve, or "" when it serves again.
     """
     wanted = [Wanted.parse(number, text) for number, text in enumerate(query.all("watch"))]
     if not 0 < len(wanted) <= MAX_WATCHES:
@@ -81,30 +83,31 @@ async def watch(cluster: Cluster, query: Query, send_line: Send) -> None:
 
 
 async def _probe(cluster: Cluster, send: Send) -> None:
-    was_serving = True
+    outage = ""
     while True:
         await trio.sleep(PROBE_SECONDS)
-        is_serving = False
-        with suppress(EtcdError, CommandFailed), cluster.session.limit():
-            with suppress(PermissionDenied, UserEmpty):  # a denial is a response too
+        previous, outage = outage, ""
+        try:
+            # A denial is a response too.
+            with suppress(PermissionDenied, UserEmpty), cluster.session.limit():
                 await cluster.client.range(ALL, b"", keys_only=True)
-            is_serving = True
-        if not (is_serving and was_serving):
-            await send({"is_serving": is_serving})
-        was_serving = is_serving
+        except (EtcdError, CommandFailed) as error:
+            outage = str(refusal_of(error))
+        if outage or previous:
+            await send({"outage": outage})
 
 
 async def _follow(cluster: Cluster, wanted: Wanted, send: Send) -> None:
     """Run one watch; compacted changes are reported as a gap, and the watch resumes after it."""
     while True:
         try:
-            async with needing(cluster.session, READING):
+            async with needing(cluster.session, READING, wanted.prefix):
                 await _send_events(cluster, wanted, send)
         except WatchCompacted as gap:
             await send({"watch": wanted.number, "gap": gap.compact_revision})
             wanted.revision = gap.compact_revision
         except (EtcdError, Refusal) as error:
-            await send({"watch": wanted.number, "failure": str(refusal_of(error))})
+            await send({"watch": wanted.number, "failure": refusal_of(error).payload})
             await trio.sleep(PROBE_SECONDS)
 
 

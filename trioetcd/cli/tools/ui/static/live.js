@@ -10,7 +10,7 @@ const hubs = new Map();
 /**
  * Call `hear` with each line about a key or prefix, from a revision on (0: from now on).
  * `{revision}`: it has begun; `{revision, events}`: all events of one revision; `{gap}`: what was
- * before is compacted; `{failure}`: it is not allowed; `{outage}`: why no changes arrive, or "" when they do again.
+ * before is compacted; `{failure}`: the refusal, if it is not allowed; `{outage}`: why no changes arrive, or "" when they do again.
  */
 export function follow(cluster, kind, name, revision, hear, signal) {
   if (!hubs.has(cluster)) hubs.set(cluster, new Hub(cluster));
@@ -59,7 +59,7 @@ class Hub {
         for await (const told of stream(this.cluster, "watch", { watch }, signal)) {
           if (signal.aborted) return; // the next stream has these lines too
           if ("watch" in told) hand(told, all[told.watch]);
-          else tellOutage(told.is_serving ? "" : "The cluster does not answer.");
+          else tellOutage(told.outage);
         }
       } catch (error) {
         if (signal.aborted) return;

@@ -4,6 +4,7 @@ import { el, fill, icon, notice, omitted, patch } from "../dom.js";
 import { follow } from "../live.js";
 import { markButton } from "../marks.js";
 import { address, go } from "../places.js";
+import { deniedNotice } from "./prefixes.js";
 import { Recording } from "./recording.js";
 import { brief, moment, number, plural, size, timeOfDay } from "../text.js";
 
@@ -41,7 +42,7 @@ function showStream(list, cluster, prefix, signal) {
   let rowsByEvent = new Map();
   let frame = 0;
   let isConnected = false;
-  let trouble = null; // why no changes arrive
+  let trouble = null; // makes the notice that says why no changes arrive
   const filter = el("input", { type: "search", placeholder: "Filter by key", "aria-label": "Filter by key", spellcheck: "false", value: state.filter });
   const pause = el("button", { class: "small" });
   const save = el("button", { class: "small", onclick: () => download(shown().file(state.filter)) }, "Save");
@@ -69,11 +70,11 @@ function showStream(list, cluster, prefix, signal) {
     patch(rows, [...rowsByEvent.values()]);
     patch(
       notes,
-      trouble && notice("error", ...trouble),
+      trouble?.(),
       matching.length > MAX_ROWS && omitted(`Only the newest ${number(MAX_ROWS)} are listed. Save writes all ${number(matching.length)}.`),
       dropped > 0 && omitted(`The oldest ${plural(dropped, "change")} had no room in the page, and can be neither listed nor saved`, "watch"),
     );
-    const isQuiet = !matching.length && (count > 0 || (isConnected && !trouble));
+    const isQuiet = !matching.length && (count > 0 || (isConnected && !trouble && !state.live.count));
     patch(empty, isQuiet && (count ? notice("empty", "No change matches the filter") : notice("empty", "Nothing has changed yet", "Changes appear here as they are made.")));
   }
 
@@ -87,8 +88,9 @@ function showStream(list, cluster, prefix, signal) {
   });
 
   function hear(told) {
-    if (told.failure) trouble = ["These keys cannot be watched", told.failure];
-    else trouble = told.outage ? ["No changes can be received", `${told.outage} The watch will resume where it has stopped.`] : null;
+    const to = (other) => address(cluster, "watch", { prefix: other });
+    if (told.failure) trouble = () => deniedNotice({ told: told.failure }, to) ?? notice("error", "These keys cannot be watched", told.failure.error);
+    else trouble = told.outage ? () => notice("error", "No changes can be received", told.outage, el("p", {}, "If this passes, the watch resumes where it has stopped.")) : null;
     if (told.revision || told.gap) state.next = told.gap ?? told.revision + 1;
     isConnected ||= Boolean(told.revision);
     const received = Date.now() / 1000; // an event does not say when it was made
