@@ -13,6 +13,7 @@ from tests.cli.tools.ui.pages import COOKIE, Browser, open_pages
 from tests.seams import open_client, open_node
 from trioetcd import NodeSettings
 from trioetcd.actors.apply.alarms import CORRUPT
+from trioetcd.cli.tools.doctor import examination
 from trioetcd.cli.tools.doctor.advice import Shell
 from trioetcd.cli.tools.doctor.findings import Finding, Severity
 from trioetcd.cli.tools.ui import leases, overview
@@ -147,7 +148,8 @@ async def test_reclaim_is_offered_with_its_price():
     assert "--keep-history" in harmless["mend"][0]
     assert "discards" not in str(harmless["steps"])
     finding = Finding(Severity.WARNING, "full", "", ("# then: trioetcd ctl reclaim",))
-    assert "discards the history" in overview._finding(finding, Shell())["steps"][-1][0]
+    shown = overview._finding(examination._for_shell(finding, Shell()), Shell())
+    assert "discards the history" in shown["steps"][-1][0]
 
 
 async def test_a_port_that_cannot_be_used_is_an_error_without_a_traceback():

@@ -20,6 +20,7 @@ from trioetcd.cli.tools.doctor.availability import answers
 from trioetcd.cli.tools.doctor.clients import client_findings
 from trioetcd.cli.tools.doctor.contents import add_contents
 from trioetcd.cli.tools.doctor.diagnosis import Certificate, diagnose
+from trioetcd.cli.tools.doctor.disk_space import RECLAIM
 from trioetcd.cli.tools.doctor.findings import Finding, Severity, finding_json, grouped, name_of
 from trioetcd.cli.tools.doctor.mixed_cluster import releases
 from trioetcd.cli.tools.doctor.performance import WATCH_SECONDS, needs_second_look
@@ -36,6 +37,10 @@ if TYPE_CHECKING:
 _EXPIRY = "trioetcd_tls_certificate_expiry_timestamp_seconds"
 _EPOCH = datetime.datetime.fromtimestamp(0, datetime.UTC)
 _RENEW = "# renew it with the tool that created it"
+_DISCARDS_HISTORY = (
+    "# reclaim discards the history of all keys, so that their earlier versions can be neither "
+    "read nor restored with undo"
+)
 
 
 async def examine(invocation: Invocation, facts: ClusterFacts) -> tuple[list[Finding], Shell]:
@@ -49,9 +54,15 @@ async def examine(invocation: Invocation, facts: ClusterFacts) -> tuple[list[Fin
     found += await client_findings(invocation.session, facts, now.timestamp())
     found.sort(key=lambda finding: -finding.severity)
     shell = shell_for(invocation.session)
-    return [
-        replace(finding, fix=tuple(map(shell.runnable, finding.fix))) for finding in grouped(found)
-    ], shell
+    return [_for_shell(finding, shell) for finding in grouped(found)], shell
+
+
+def _for_shell(finding: Finding, shell: Shell) -> Finding:
+    """The finding with commands that can be pasted, and with a warning if they discard history."""
+    fix = tuple(map(shell.runnable, finding.fix))
+    if any(step.endswith(RECLAIM) for step in finding.fix):
+        fix = *fix, _DISCARDS_HISTORY
+    return replace(finding, fix=fix)
 
 
 async def _auth_enabled(invocation: Invocation) -> bool | None:

@@ -20,7 +20,7 @@ from trioetcd.cli.errors import CommandFailed
 from trioetcd.cli.tools.doctor import backup
 from trioetcd.cli.tools.doctor.advice import Shell
 from trioetcd.cli.tools.doctor.availability import answers
-from trioetcd.cli.tools.doctor.disk_space import RECLAIM, quota_of
+from trioetcd.cli.tools.doctor.disk_space import quota_of
 from trioetcd.cli.tools.doctor.examination import examine
 from trioetcd.cli.tools.doctor.findings import Finding, Severity, answering_members, finding_json
 from trioetcd.cli.tools.monitor.cluster_facts import ClusterFacts, MemberFacts
@@ -57,10 +57,6 @@ _NOT_YET = "Queues, schedules and quotas have not been checked yet."
 _NO_LEADER = "Queues, schedules and quotas cannot be checked without a leader."
 _NO_STATUS = (
     "Queues, schedules and quotas were not checked, because no member has given its status."
-)
-_DISCARDS_HISTORY = (
-    "reclaim discards the history of all keys, so that their earlier versions can be neither read "
-    "nor restored with undo"
 )
 
 
@@ -247,8 +243,6 @@ def _ms(seconds: float | None) -> float | None:
 
 def _finding(one: Finding, shell: Shell) -> JSONObject:
     steps = [shell.pieces(step) for step in one.fix]
-    if any(step.endswith(shell.runnable(RECLAIM)) for step in one.fix):
-        steps.append([_DISCARDS_HISTORY])
     return {**finding_json(one), "evidence": without_code(one.evidence), "steps": steps}
 
 

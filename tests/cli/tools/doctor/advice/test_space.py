@@ -121,7 +121,7 @@ def test_a_disk_that_cannot_be_measured_is_mounted():
 def test_old_revisions_that_fill_the_database_are_reclaimed():
     async def play(operator: Operator) -> None:
         await fill(operator, keys=1, writes=7)
-        await operator.expect("the database of m1 is nearly full")
+        await operator.expect("the database of m1 is nearly full", advice=["discards the history"])
         await operator.run_advised("reclaim")
         await operator.expect_health()
         await fill(operator, keys=1)
