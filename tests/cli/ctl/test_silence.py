@@ -77,6 +77,15 @@ async def test_the_reason_follows_etcds_words(members, line: str, reason: str):
 
 
 @pytest.mark.slow
+@pytest.mark.parametrize(
+    ("url", "hint"), [("https://PLAIN", "try http://"), ("http://SECURE", "try https://")]
+)
+async def test_doctor_suggests_the_other_scheme(members, url: str, hint: str):
+    done = await Terminal(None).run(LIMIT, "--endpoints", filled(url, members), "doctor")
+    assert hint in done.out
+
+
+@pytest.mark.slow
 async def test_each_silent_endpoint_has_its_own(members):
     urls = filled("NOBODY,PLAIN,http://SECURE", members)
     nobody, _, secure = urls.split(",")

@@ -129,7 +129,10 @@ async def unreachable_reason(session: Session, endpoint: str, access: Access | N
     except OSError as error:
         return reason(error)
     except trio.BrokenResourceError as error:
-        return handshake_words(error)
+        why = handshake_words(error)
+        if why == "EOF" or "first record" in why:
+            return f"{why}; if the endpoint does not use TLS, try http://"
+        return why
     except h11.RemoteProtocolError:
         return "the response is not HTTP; if the endpoint uses TLS, try https://"
     return _why_starting(page)
@@ -157,8 +160,6 @@ async def _explanation(session: Session, endpoint: str) -> str:
         why = why.replace(TIMED_OUT, "no answer")
     if why and endpoint.rstrip("/").endswith(USUAL_PEER_PORT):  # its TLS may admit only members
         return f"{why}; {PEER_PORT}"
-    if why == "EOF" or "first record" in why:
-        return f"{why}; if the endpoint does not use TLS, try http://"
     if why.startswith("remote error") and not session.access.tls.client_cert_file:
         return f"{why}; no --cert was given"
     return why
