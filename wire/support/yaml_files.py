@@ -28,13 +28,15 @@ class PlainText(str):
     __slots__ = ()
 
 
-def read_yaml(contents: str | bytes) -> list[Any]:
+def read_yaml(contents: str | bytes, *, unique_keys: bool = False) -> list[Any]:
     """The documents in a file.  Bytes are UTF-8, or UTF-16 with a byte order mark.
+
+    A repeated key has its last value, as in etcd, or is an error with `unique_keys`.
 
     Raises yaml.YAMLError.
     """
     with _as_yaml_errors():
-        return list(yaml.load_all(contents, _Loader))
+        return list(yaml.load_all(contents, _UniqueKeysLoader if unique_keys else _Loader))
 
 
 def compose_yaml(text: str) -> list[yaml.Node]:
@@ -128,6 +130,24 @@ class _Loader(yaml.SafeLoader):
         while self.peek() == "\t" and (self.flow_level or not self.allow_simple_key):
             self.forward()
             super().scan_to_next_token()
+
+
+class _UniqueKeysLoader(_Loader):
+    def compose_mapping_node(self, anchor: dict[Any, yaml.Node]) -> yaml.MappingNode:
+        """Check the keys as they are written, so that they can still override those of `<<`."""
+        node = super().compose_mapping_node(anchor)
+        lines: dict[str, int] = {}
+        for key, _ in node.value:
+            if not isinstance(key, yaml.ScalarNode) or key.tag == f"{_TAG}merge":
+                continue
+            line = key.start_mark.line + 1
+            if key.value in lines:
+                raise yaml.YAMLError(
+                    f"{key.value!r} in line {line} is a duplicate of the key in line "
+                    f"{lines[key.value]}"
+                )
+            lines[key.value] = line
+        return node
 
 
 def _text(loader: yaml.SafeLoader, node: yaml.ScalarNode) -> str:

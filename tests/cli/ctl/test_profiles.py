@@ -62,6 +62,12 @@ def test_many_profiles_can_share_settings(home: Path):
     assert parsed.text("user") == "me"
 
 
+def test_a_shared_setting_can_be_overridden(home: Path):
+    environ = write(home, "---\nbase: &base {user: me}\np: {<<: *base, user: you}\n---\n")
+    parsed, _ = with_profile(parse_flags(GLOBAL, ["--profile=p"]), environ)
+    assert parsed.text("user") == "you"
+
+
 def test_what_is_advised_names_the_profile(home: Path):
     environ = write(home, "p: {endpoints: a:1}") | {"ETCDCTL_ENDPOINTS": "elsewhere:1"}
     parsed, _ = with_profile(parse_flags(GLOBAL, ["--profile=p"]), environ)
@@ -81,6 +87,8 @@ def test_what_is_advised_names_the_profile(home: Path):
         ("p: {user: !!timestamp now}", "is not valid YAML: found an invalid timestamp"),
         ("p: {user: !!float ''}", "is not valid YAML: found an invalid float"),
         (r'p: {user: "\U99999999"}', "is not valid YAML"),
+        ("p: {}\nq: {}\n'p': {}", "'p' in line 3 is a duplicate of the key in line 1"),
+        ("p:\n  endpoints: a:1\n  endpoints: b:1", "'endpoints' in line 3 is a duplicate"),
         ("p: {}\n---\nq: {}", "must be a mapping from profile names"),
         (r'p: {cacert: "~\0"}', "`cacert` needs a value"),
         (r'p: {user: "\ud800"}', "`user` needs a value"),

@@ -215,7 +215,8 @@ def _read(path: str) -> dict[str, Any]:
     except OSError as error:
         raise CommandFailed(f"cannot read the profiles file {path}: {error.strerror}") from error
     try:
-        found, *others = [document or {} for document in read_yaml(text)] or [{}]
+        # If the last of two equal names won, a copied profile would lead to another cluster.
+        found, *others = list(filter(None, read_yaml(text, unique_keys=True))) or [{}]
     except yaml.YAMLError as error:
         raise CommandFailed(f"{path} is not valid YAML: {error}") from error
     if others or not isinstance(found, dict):
