@@ -83,11 +83,14 @@ def _merged(group: list[Finding]) -> Finding:
 
 def _for_each(fix: tuple[str, ...]) -> tuple[str, ...]:
     """Steps that speak of one member as "it", for several members."""
-    if not (fix and re.match(r"# .*\bits?\b", fix[0])):
+    mark, _, words = fix[0].partition(" ") if fix else ("", "", "")
+    if mark != "#" or not re.search(r"\bits?\b", words):
         return fix
-    if fix[0].startswith("# it "):
-        return fix[0].replace("it", "each of them", 1), *fix[1:]
-    return fix[0].replace("#", "# for each of them:", 1), *fix[1:]
+    if words.startswith("it "):
+        words = words.replace("it", "each of them", 1)
+    else:
+        words = f"for each of them: {words}"
+    return f"# {words}", *fix[1:]
 
 
 def answering_members(facts: ClusterFacts) -> list[tuple[MemberFacts, etcdserverpb.StatusResponse]]:
