@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import sys
 from collections.abc import Sequence
 from pathlib import Path
 
@@ -13,6 +12,7 @@ from trioetcd.cli.util.cluster.machines import Machine, check_name, parse_machin
 from trioetcd.cli.util.command import Command, Invocation
 from trioetcd.cli.util.commands.program import executable
 from trioetcd.cli.util.interrupts import unwinding_on_signals
+from trioetcd.wire.support import portability
 from trioetcd.wire.support.portability import os_files
 
 
@@ -63,7 +63,7 @@ def install(invocation: Invocation) -> None:
     from trioetcd.cli.util.cluster.installation import Host, Installation, read_folder
 
     path = Path(invocation.only_argument("cluster install requires this machine's folder"))
-    if sys.platform != "linux" or not os_files.is_root():
+    if portability.NAME != "linux" or not os_files.is_root():
         raise CommandFailed("cluster install has to run as root, on Linux with systemd")
     program = executable()
     folder = read_folder(path, program)
