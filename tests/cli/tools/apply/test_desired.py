@@ -166,7 +166,9 @@ LONG_NAME = f"  ? {'n' * 20_000}\n  : {{{', '.join(f'k{n}: 1' for n in range(900
         (f"{KEYS}  a0: &a0 x\n{LAUGHS}", 9, "aliases expand"),
         (f"{KEYS}  a: &a [*a]\n", 3, "aliases expand"),
         (f"{KEYS}  a: &a {DEEP}\n  b: {DEEP.replace('{}', '*a')}\n", 3, "100 levels"),
-        pytest.param(f"{KEYS}  a: {'[' * 5000}\n", 3, "too deeply", marks=pytest.mark.slow),
+        pytest.param(
+            f"{KEYS}  a: {'[' * 5000}\n", 3, "too deeply", marks=pytest.mark.slow, id="deep"
+        ),
         pytest.param(KEYS + LONG_NAME, 4, "exceed the limit", marks=pytest.mark.slow),
         ("roles:\n  root: []\n", 2, "built in"),
         ("roles:\n  r:\n", 2, "a list of permissions"),
@@ -181,7 +183,7 @@ LONG_NAME = f"  ? {'n' * 20_000}\n  : {{{', '.join(f'k{n}: 1' for n in range(900
         ("quotas:\n  a/:\n    keys:\n", 3, "a limit is missing"),
         (f"quotas:\n  {'a' * 500}: {{}}\n", 2, "480 bytes"),
     ],
-    ids=lambda value: ascii(value)[-20:],
+    ids=lambda value: ascii(value)[-20:].replace("\\", "/"),
 )
 def test_a_mistake_names_its_line(contents, line, words):
     with pytest.raises(Mistake, match=f"^line {line}: ") as caught:
