@@ -22,7 +22,7 @@ def references(function: str) -> set[tuple[str, str]]:
         for node in ast.walk(ast.parse(path.read_text())):
             if isinstance(node, ast.Call) and ast.unparse(node.func) == f"manual.{function}":
                 page, text = node.args[:2]
-                if isinstance(text, ast.Constant):
+                if isinstance(text, ast.Constant) and not isinstance(page, ast.JoinedStr):
                     found.add((getattr(page, "value", kubernetes.PAGE), text.value))
     assert found
     return found
@@ -33,7 +33,7 @@ def test_the_manual_has_the_commands_that_the_stages_take_from_it():
     for page, text in references("commands"):
         assert manual.commands(page, text)
     for page, section in references("follow"):
-        assert section in {block.section for block in blocks(manual.PAGES / page)}
+        assert any(block.is_in(section) for block in blocks(manual.PAGES / page)), section
 
 
 @pytest.mark.slow
