@@ -196,6 +196,11 @@ CORRECTED: dict[str, list[str]] = {
     "snapshot save succeeded at a member that did not confirm its data within five seconds": [
         "tests/cli/ctl/test_slow_server.py::test_work_within_its_limit_logs_no_progress[snapshot",
     ],
+    "`history` waited for an optional hint beyond the dial timeout": [
+        "tests/cli/ctl/test_slow_server.py::test_work_within_its_limit_logs_no_progress"
+        f"[history a{rest}"
+        for rest in ("-4]", " --command-timeout")
+    ],
     "the simulated network reset every connection of a killed process, unlike Linux": [
         "tests/testing/test_network.py::test_a_killed_process_resets_its_connections"
     ],

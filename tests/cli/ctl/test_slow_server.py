@@ -30,6 +30,8 @@ IN_STEPS = [
 # and to the whole work of these.
 UNLIMITED = ["snapshot save saved", "compaction 2 --physical"]
 HISTORIES = ["history a", "history a --limit 3"]
+# The optional check for a hidden deletion gives up after the dial timeout.
+UNCHECKED = ["history a", "history a --command-timeout=5m"]
 IN_ONE_CALL = ["get a --prefix", "del a --prefix", "compaction 2", "defrag", "endpoint hashkv"]
 
 
@@ -87,6 +89,7 @@ async def slow_server(seconds: float, folder: Path, *prompt: str) -> AsyncIterat
         *((line, 4) for line in IN_STEPS + HISTORIES),
         *((line, 20) for line in UNLIMITED),
         *((f"{line} --command-timeout=5m", 20) for line in IN_ONE_CALL + HISTORIES),
+        ("history a --command-timeout=5m --dial-timeout=5m", 20),
     ],
 )
 async def test_work_within_its_limit_logs_no_progress(line, seconds, tmp_path, autojump_clock):
@@ -95,7 +98,8 @@ async def test_work_within_its_limit_logs_no_progress(line, seconds, tmp_path, a
     prompt = ("/Status", "/Range") if line.startswith("snapshot") else ()  # its check has a limit
     async with slow_server(seconds, tmp_path, *prompt) as terminal:
         slow = await terminal.run(*line.split())
-    assert (slow.status, slow.err) == (0, fast.err)
+    hint = "could not check whether a compaction has hidden a deletion\n" * (line in UNCHECKED)
+    assert (slow.status, slow.err) == (0, fast.err + hint)
 
 
 @pytest.mark.parametrize(
