@@ -65,6 +65,8 @@ def host(tmp_path) -> FakeHost:
 def folder(run, tmp_path, monkeypatch) -> Path:
     monkeypatch.chdir(tmp_path)
     monkeypatch.setattr(os, "fsync", lambda _: None)
+    # The checkout may have a path that a unit cannot name.
+    monkeypatch.setattr(f"{Host.__module__}.CODE_DIRECTORIES", [str(PROGRAM.parent.parent)])
     run("cluster", "init", "c", "a=127.0.0.1", "b=127.0.0.2", "--backup-to=/mnt/backup")
     return tmp_path / "c/machines/a"
 

@@ -44,6 +44,7 @@ STEP_SECONDS = 120.0  # for another program; a mount or a bucket may hang
 METRICS_SECONDS = 2.0
 POLL_SECONDS = 0.25  # far below the unit's RestartSec, so that no failure goes unseen
 HIDDEN_BY_SANDBOX = ("/home", "/root", "/run/user", "/tmp", "/var/tmp")
+CODE_DIRECTORIES = (str(Path(trioetcd.__file__).parent.parent), sys.prefix, sys.base_prefix)
 _SYSTEM_PATH = "/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin"
 
 
@@ -154,8 +155,7 @@ def read_folder(folder: Path, program: Path) -> Folder:
 
 def _for(program: Path, unit: str) -> str:
     """A unit that runs this program, and whose sandbox does not hide it."""
-    package = Path(trioetcd.__file__).parent.parent
-    needed = {*map(str, (program.parent, package)), sys.prefix, sys.base_prefix}
+    needed = {str(program.parent), *CODE_DIRECTORIES}
     hidden = {path for path in needed if _is_within(path, HIDDEN_BY_SANDBOX)}
     shown = sorted(path for path in hidden if not _is_within(path, hidden - {path}))
     for path in (str(program), *shown):
