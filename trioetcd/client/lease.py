@@ -446,7 +446,7 @@ class Leases:
                         await is_over.wait()
                     await trio.sleep(self._endpoints.retry._pause(0, self._endpoints.rng))
                     shared.retire()
-                    renew = self.keep_alive_once
+                    renew = self._try_keep_alive  # this loop retries sooner than a call would
 
     async def _renew(
         self, lease: Lease, renew: _Renew, tries: trio.CancelScope, is_over: trio.Event
@@ -497,6 +497,15 @@ class Leases:
 
     async def _keep_alive_response(self, lease_id: int) -> etcdserverpb.LeaseKeepAliveResponse:
         """Renew a lease once; the server's whole response."""
+        return await self._endpoints.repeated(lambda: self._send_keep_alive(lease_id))
+
+    async def _try_keep_alive(self, lease_id: int) -> int:
+        """Like `keep_alive_once`, without retries."""
+        with self._endpoints.time_limit():
+            return (await self._send_keep_alive(lease_id)).TTL
+
+    async def _send_keep_alive(self, lease_id: int) -> etcdserverpb.LeaseKeepAliveResponse:
+        """Make one attempt, on a stream of its own."""
 
         async def ask(stream: ClientStreamingCall) -> etcdserverpb.LeaseKeepAliveResponse:
             request = etcdserverpb.LeaseKeepAliveRequest(ID=lease_id)
@@ -508,10 +517,9 @@ class Leases:
                 raise Unanswered(Status.UNAVAILABLE, "the server has ended the stream")
             return decoded(etcdserverpb.LeaseKeepAliveResponse, answer)
 
-        with self._endpoints.time_limit():
-            return await self._endpoints.logged_in(
-                lambda metadata: self._endpoints.converse(_KEEP_ALIVE, metadata, ask)
-            )
+        return await self._endpoints.logged_in(
+            lambda metadata: self._endpoints.converse(_KEEP_ALIVE, metadata, ask)
+        )
 
     async def time_to_live(self, lease_id: AnyLease, *, keys: bool = False) -> TimeToLive:
         """Return the remaining time of a lease.  With `keys=True`, also return its keys."""

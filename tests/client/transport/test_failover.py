@@ -24,7 +24,7 @@ from trioetcd.client import (
     put,
     txn,
 )
-from trioetcd.client.errors import fate_of_write
+from trioetcd.client.errors import CallTimeout, fate_of_write
 from trioetcd.server.node.embedded_node import INSIDE, serve_clients
 from trioetcd.wire.errors import EtcdError
 from trioetcd.wire.grpc.client.errors import Unavailable
@@ -278,6 +278,45 @@ async def test_a_transaction_that_only_reads_is_repeated_as_any_read(monkeypatch
         lost.clear()
         with pytest.raises(MaybeApplied):
             await client.txn(then=[get("a"), txn(otherwise=[put("b", "1")])])
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("fault", ["stop", "partition"])
+async def test_a_single_renewal_is_repeated_as_any_read(fault, autojump_clock):
+    """The member cannot reach its leader, and the renewal waits there when the fault strikes."""
+    async with open_cluster(3) as cluster, cluster.client() as client:
+        lease = await client.grant_lease(60)
+        follower = next(node for node in cluster if node is not cluster.leader)
+        ttls = []
+
+        async def renew() -> None:
+            ttls.append(await client.keep_alive_once(lease))
+
+        cluster.partition(follower)
+        async with trio.open_nursery() as nursery:
+            for _ in range(6):
+                nursery.start_soon(renew)
+            await trio.sleep(0.1)
+            assert len(ttls) < 6
+            if fault == "stop":
+                await cluster.stop(follower)
+        assert ttls == [60] * 6
+
+
+async def test_a_single_renewal_outlasts_a_short_outage_within_its_timeout(autojump_clock):
+    async with cut_off() as (direct, client, served), trio.open_nursery() as nursery:
+        lease = await direct.grant_lease(60)
+        with pytest.raises(CallTimeout) as raised:
+            await client.with_timeout(0.2).keep_alive_once(lease)
+        assert "refused" in str(raised.value.__cause__)
+
+        async def serve_later() -> None:
+            await trio.sleep(0.3)
+            async with served():
+                await trio.sleep(10)
+
+        nursery.start_soon(serve_later)
+        assert await client.keep_alive_once(lease) == 60
 
 
 async def test_an_unanswered_grant_is_repeated(monkeypatch, autojump_clock):

@@ -347,6 +347,24 @@ class Endpoints:
             except STALE as error:
                 metadata = await self.next_token(refusals, error, metadata)
 
+    async def repeated(self, attempt: Callable[[], Awaitable[T]]) -> T:
+        """Give an exchange on a stream the retries and the timeout of a read.  Raises EtcdError."""
+        retries: _RetryState | None = None
+        failure: EtcdError | None = None  # of the last attempt
+        try:
+            with self.time_limit():
+                while True:
+                    try:
+                        return await attempt()
+                    except EtcdError as error:
+                        failure = error
+                        retries = retries or _RetryState(self, is_write=False)
+                        await retries.next_try(error)
+        except CallTimeout as timeout:
+            if timeout is failure:
+                raise
+            raise timeout from failure
+
     async def _ask(self, path: str, request: bytes, kind: Kind[A], metadata: Headers) -> A:
         return await self.call(path, request, kind, LOCAL, metadata)
 
