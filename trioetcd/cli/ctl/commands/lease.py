@@ -150,9 +150,10 @@ async def keep_alive(invocation: Invocation) -> None:
     )
     client = await invocation.session.client()
     is_once = invocation.parsed.is_on("once")
+    seconds = invocation.parsed.seconds("command-timeout")
     while True:
         try:
-            with trio.fail_after(invocation.parsed.seconds("command-timeout")):
+            with trio.fail_after(seconds):
                 answer = await client._keep_alive_response(number)
         except EtcdError as error:
             raise CommandFailed(error_text(error), Exit.BAD_CONNECTION) from error
@@ -165,6 +166,7 @@ async def keep_alive(invocation: Invocation) -> None:
         invocation.session.show(_kept_alive(answer))
         if is_once:
             return
+        seconds = max(seconds, answer.TTL)  # an outage is waited out while the lease may live
         await trio.sleep(answer.TTL / KEEP_ALIVES)
     if invocation.session.style.format == "simple":
         invocation.session.console.print(f"lease {number:016x} expired or revoked.\n")
