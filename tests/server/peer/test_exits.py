@@ -8,6 +8,7 @@ from contextlib import ExitStack, asynccontextmanager
 import pytest
 import trio
 
+from tests.wire.ports import LinesLog
 from trioetcd.server.peer.exits import ExitDetector
 from trioetcd.server.peer.protocol import source_port_header, source_port_in
 from trioetcd.wire.net.memory_network import MemoryNetwork
@@ -17,14 +18,13 @@ from trioetcd.wire.support.tasks import background_tasks
 PEER, SOURCE_PORT = 7, 50000
 PEER_PORT = Address("10.0.0.7", 2380)
 
-pytestmark = pytest.mark.usefixtures("autojump_clock")
-
 
 class Scene:
     def __init__(self) -> None:
         self.network = MemoryNetwork()
         self.reports: list[int] = []
-        self.exits = ExitDetector(self.network, self.reports.append, 1.0)
+        self.log = LinesLog()
+        self.exits = ExitDetector(self.network, self.reports.append, 1.0, self.log)
 
     def end_stream(self, *, has_fin: bool = True, named_port: int = SOURCE_PORT) -> None:
         connection = Peer(f"10.0.0.7:{SOURCE_PORT}")
@@ -48,7 +48,7 @@ async def scene() -> AsyncIterator[Scene]:
 
 
 @pytest.mark.parametrize("order", [1, -1])
-async def test_an_exit_is_reported_whichever_connection_ends_first(order):
+async def test_an_exit_is_reported_whichever_connection_ends_first(order, autojump_clock):
     async with scene() as world:
         first, second = (world.end_stream, world.end_control)[::order]
         first()
@@ -62,7 +62,7 @@ async def test_an_exit_is_reported_whichever_connection_ends_first(order):
     [{"has_fin": False}, {"named_port": SOURCE_PORT + 1}, {"named_port": 0}],
     ids=["firewall", "proxy", "earlier release"],
 )
-async def test_only_a_fin_from_the_peers_own_socket_counts(stream):
+async def test_only_a_fin_from_the_peers_own_socket_counts(stream, autojump_clock):
     async with scene() as world:
         world.end_stream(**stream)
         world.end_control()
@@ -70,14 +70,14 @@ async def test_only_a_fin_from_the_peers_own_socket_counts(stream):
 
 
 @pytest.mark.parametrize("address", ["", "/run/peer.sock"], ids=["tunnel", "unix socket"])
-async def test_only_a_control_connection_over_tcp_counts(address):
+async def test_only_a_control_connection_over_tcp_counts(address, autojump_clock):
     async with scene() as world:
         world.end_stream()
         world.end_control(address)
         assert not await world.is_reported()
 
 
-async def test_the_report_waits_for_the_last_stream_which_may_be_reset():
+async def test_the_report_waits_for_the_last_stream_which_may_be_reset(autojump_clock):
     async with scene() as world:
         with ExitStack() as other:
             other.enter_context(world.exits.incoming_stream(PEER, Peer(), 0))
@@ -87,7 +87,7 @@ async def test_the_report_waits_for_the_last_stream_which_may_be_reset():
         assert await world.is_reported()
 
 
-async def test_new_connections_end_the_evidence():
+async def test_new_connections_end_the_evidence(autojump_clock):
     async with scene() as world:
         world.end_stream()
         world.end_stream(has_fin=False)
@@ -99,7 +99,9 @@ async def test_new_connections_end_the_evidence():
 
 
 @pytest.mark.parametrize(("seconds", "is_reported"), [(0.01, True), (0.1, False)])
-async def test_the_listener_may_outlast_the_connections_only_briefly(seconds, is_reported):
+async def test_the_listener_may_outlast_the_connections_only_briefly(
+    seconds, is_reported, autojump_clock
+):
     async with scene() as world:
         [listener] = await world.network.listen(PEER_PORT)
         world.end_stream()
@@ -107,6 +109,19 @@ async def test_the_listener_may_outlast_the_connections_only_briefly(seconds, is
         await trio.sleep(seconds)
         await listener.aclose()
         assert await world.is_reported() == is_reported
+
+
+async def test_the_log_names_each_exit_once(autojump_clock):
+    async with scene() as world:
+        for exits in (1, 2):
+            world.exits.control_opened(PEER)
+            world.end_stream()
+            await trio.sleep(2)
+            assert len(world.log.lines) == exits - 1
+            world.end_control()
+            world.end_control()
+            await trio.sleep(2)
+            assert [fields["peer_id"] for _, _, fields in world.log.lines] == ["7"] * exits
 
 
 async def test_a_missing_or_malformed_source_port_is_none():

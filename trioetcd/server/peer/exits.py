@@ -27,10 +27,12 @@ import trio
 from trioetcd.actors.raft.types import NodeID
 from trioetcd.wire.errors import BadURL
 from trioetcd.wire.net.network import Address, Network, Peer, parse_url
+from trioetcd.wire.support.log import Log
 
 # Seconds before each attempt to connect.  A kernel closes the sockets of a process one by one, so
 # the listener may outlast the connections.
 PAUSES = (0.0, 0.002, 0.004, 0.008, 0.016)
+EXITED = "peer has exited: it has closed its connections, and refuses new ones"
 
 
 @dataclass
@@ -40,6 +42,7 @@ class _Signs:
     streams: int = 0  # that are open, from the peer
     has_fin: bool = False  # conditions 2 and 3, since the peer has last opened a stream
     lost_address: str = ""  # of the control connection, if it has ended
+    is_logged: bool = False  # the exit, since the peer has last opened a stream
 
     @property
     def is_suspect(self) -> bool:
@@ -50,11 +53,14 @@ class _Signs:
 class ExitDetector:
     """Collects the evidence about all peers.  It reports exits while `run` is running."""
 
-    def __init__(self, network: Network, report: Callable[[NodeID], None], seconds: float) -> None:
+    def __init__(
+        self, network: Network, report: Callable[[NodeID], None], seconds: float, log: Log
+    ) -> None:
         """`seconds` limits the attempts to connect to one suspect."""
         self._network = network
         self._report = report
         self._seconds = seconds
+        self._log = log
         self._signs: defaultdict[NodeID, _Signs] = defaultdict(_Signs)
         self._nursery: trio.Nursery | None = None  # while it runs
 
@@ -71,7 +77,7 @@ class ExitDetector:
         """Enclose a stream from a peer.  `source_port` is the one that the peer names, or 0."""
         signs = self._signs[peer]
         signs.streams += 1
-        signs.has_fin = False
+        signs.has_fin = signs.is_logged = False
         try:
             yield
         finally:
@@ -102,6 +108,9 @@ class ExitDetector:
             for pause in PAUSES:
                 await trio.sleep(pause)
                 if await self._is_refused(address) and signs.is_suspect:
+                    if not signs.is_logged:
+                        signs.is_logged = True
+                        self._log.info(EXITED, peer_id=f"{peer:x}", address=lost_address)
                     self._report(peer)
                     return
 

@@ -78,7 +78,7 @@ class LinkSettings:
 
     @cached_property
     def exits(self) -> ExitDetector:
-        return ExitDetector(self.network, self.raft.exited, self.election_timeout)
+        return ExitDetector(self.network, self.raft.exited, self.election_timeout, self.log)
 
     def introduction(self, peer: NodeID) -> Headers:
         """The metadata of every call to a member."""
