@@ -130,6 +130,8 @@ STEADIED: dict[str, str] = {
     '[*util, "snapshot", "restore", snapshot,': (
         '[*util, "snapshot", "restore", snapshot, *["--bump-revision=0"] * (kind not in GO),'
     ),
+    # Unless m1 is restarted too, the finding returns as soon as its log is the longer one.
+    'await operator.restart("m2", "m3")': 'await operator.restart("m2", "m3", "m1")',
     # An empty cluster does not bootstrap beside a backup, so it gets its destination later.
     "    await archived(NodeSettings(backup_to=str(world.directory)))": (
         '    await archived(NodeSettings(data_dir=(data := world.directory.with_name("empty"))))\n'

@@ -32,8 +32,8 @@ _SEPARATE = (
     "belongs to a separate cluster that began as a copy of this one",
     "# if no cluster needs that machine, stop it, and move its data directory away, which gives up "
     "the writes that only it has",
-    "# otherwise correct the peer URLs in its cluster, and restart its members; "
-    "see trioetcd manual copies",
+    "# otherwise correct the peer URLs in its cluster, and restart its members, and then the "
+    "members here that refuse it; see trioetcd manual copies",
 )
 # For each rule of docs/internals/peers.md, what is wrong with the machine, and the remedy.
 _RULES = {

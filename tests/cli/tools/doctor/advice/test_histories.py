@@ -359,14 +359,18 @@ def test_a_separate_cluster_is_stopped_or_corrected(is_needed: bool):
         await operator.expect(
             "m2:2380 belongs to a separate cluster",
             "m3:2380 belongs to a separate cluster",
-            advice=["if no cluster needs that machine", "in its cluster, and restart its members"],
+            advice=["if no cluster needs that machine", "its members, and then the members here"],
         )
         if is_needed:
             operator.use("m2")
             await operator.cluster.leader()
             await operator.ctl("member update m1 --peer-urls=http://elsewhere:2380")
-            await operator.restart("m2", "m3")
+            await operator.restart("m2", "m3", "m1")
             operator.use("m1")
+            # If m1 still called the others, they would call back once its log is the longer one.
+            for number in range(30):
+                await operator.ctl(f"put later {number}")
+            await trio.sleep(10)
         else:
             await operator.wipe("m2", "m3")
         await operator.expect_health()
