@@ -149,6 +149,14 @@ def test_sections_are_ranked_by_the_most_and_the_rarest_words(small_manual, quer
     assert commands == [f'trioetcd manual page "{title}"' for title in titles]
 
 
+def test_a_word_in_an_example_is_found_but_counts_less_than_in_the_text(tmp_path):
+    example = "Save the keys.\n\n```sh\nrestart\nrestart\nrestart\n```"
+    text = f"# Page\n\n## One\n\n{example}\n\n## Two\n\nA member can restart at any time.\n"
+    (tmp_path / "page.md").write_text(text)
+    commands = [hit.command for hit in search(Manual(tmp_path), "restarting")]
+    assert commands == ['trioetcd manual page "Two"', 'trioetcd manual page "One"']
+
+
 @pytest.mark.parametrize("word", ["recovry", "internals/startup", "../pyproject.toml.x", "/etc/x"])
 @pytest.mark.quick(1)
 def test_words_that_match_nothing_lead_to_the_list(capsys, word):

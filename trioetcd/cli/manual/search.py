@@ -3,6 +3,7 @@
 No word is required.  A section scores for each term of the query that it has, and the rarer the
 term, the more (BM25F: Robertson and Zaragoza, "The Probabilistic Relevance Framework", 2009).  Its
 title and the texts of links to it count as well, and so do terms in the same order as in the query.
+Its examples count little, because they are full of commands that are not their subject.
 
 A section comes before all others if it explains a message that the query contains.  That finds an
 error however much of a log line is pasted around it.
@@ -27,22 +28,24 @@ LEAD_CHARACTERS = 60  # of an excerpt, before the word that was found
 
 SATURATION, LENGTH_PENALTY = 1.4, 0.5  # BM25's k1 and b
 # What a term is worth in these places, in occurrences in a section's text.
-IN_TITLE, IN_PAGE_TITLE, IN_LINK = 4.0, 0.5, 1.5
+IN_TITLE, IN_PAGE_TITLE, IN_LINK, IN_CODE = 4.0, 0.5, 1.5, 0.2
 SYNONYM_WEIGHT = 0.7
 SIDE_WORD_WEIGHT = 0.6  # of a term that is in no title, link or message, and so names no subject
 PAIR_WEIGHT = 0.3
 TITLE_BONUS = 0.4  # the share by which a score rises if the query has the whole title
 LINK_BONUS = 0.15  # the same for the logarithm of the number of links to the section
+INTRODUCTION_WEIGHT = 0.8  # of the start of a page, which mostly names the subjects of its sections
 # Guides come before the reference, and most questions are not about Python.  The first path counts.
 _PAGE_WEIGHTS = {
     r"reference/python/": 0.5,
     r"reference/(commands|serve|etcd)\.": 0.7,
-    r"library|testing|torchrun|compat\.": 0.8,
+    r"copies|library|testing|torchrun|compat\.": 0.8,
     r"reference/": 0.9,
     r"": 1.0,
 }
 _PAGES_OF_MESSAGES = ("troubleshooting", "messages", "copies")
 _FIRST_CELL = re.compile(r"^\| (`[^|]+) \|", re.MULTILINE)
+_CODE = re.compile(r"```.*?```", re.DOTALL)
 _MODULE = re.compile(r"\b([a-z_]+\.)+(?=[A-Z][a-z])")  # before an error's name in a traceback
 _LINK = re.compile(r"\[([^]]+)\]\(([^()#]*)#?([^()]*)\)")
 
@@ -58,9 +61,10 @@ class _Document:
     def __init__(self, page: Page, heading: str, section: Section, links: list[str]) -> None:
         self.page, self.section, self.link_count = page, section, len(links)
         self.text = without_links("\n".join(section.lines[1:]))
-        title, body = terms_of(section.title), terms_of(self.text)
+        title, body = terms_of(section.title), terms_of(_CODE.sub("", self.text))
         self.title, self.page_title = set(title), set(terms_of(f"{page.name} {heading}"))
         self.body, self.links = Counter(body), Counter(terms_of(" ".join(links)))
+        self.code = set(terms_of(" ".join(_CODE.findall(self.text))))
         self.length = len(body)
         self.pairs = {*pairwise(title), *pairwise(body)}
         cells = _FIRST_CELL.findall(self.text) if page.name in _PAGES_OF_MESSAGES else []
@@ -74,6 +78,7 @@ class _Document:
             + IN_TITLE * (term in self.title)
             + IN_PAGE_TITLE * (term in self.page_title)
             + IN_LINK * min(self.links[term], 2)
+            + IN_CODE * (term in self.code)
         )
         return count * (SATURATION + 1) / (count + SATURATION)
 
@@ -83,12 +88,9 @@ class _Query:
 
     def __init__(self, text: str, documents: Sequence[_Document]) -> None:
         self._terms = terms_of(text)
-        # For each term, the terms that can stand for it, with the factor on their scores.
-        self._choices = [
-            {term: 1.0} | dict.fromkeys(synonyms_of(term), SYNONYM_WEIGHT)
-            for term in dict.fromkeys(self._terms)
-        ]
-        self.weights = _weights(set(chain(*self._choices)), documents)
+        synonyms = chain(*map(synonyms_of, self._terms))
+        factors = dict.fromkeys(synonyms, SYNONYM_WEIGHT) | dict.fromkeys(self._terms, 1.0)
+        self.weights = _weights(factors, documents)
         self._mean_length = sum(one.length for one in documents) / len(documents)
 
     def rank(self, one: _Document) -> tuple[float, float]:
@@ -99,13 +101,7 @@ class _Query:
 
     def score(self, one: _Document) -> float:
         weights = self.weights
-        of_terms = sum(
-            max(
-                factor * weights[term] * one.relevance(term, self._mean_length)
-                for term, factor in choice.items()
-            )
-            for choice in self._choices
-        )
+        of_terms = sum(weights[term] * one.relevance(term, self._mean_length) for term in weights)
         pairs = one.pairs.intersection(pairwise(self._terms))
         of_pairs = PAIR_WEIGHT * sum(weights[term] for term in chain(*pairs))
         title_share = len(one.title & weights.keys()) / max(len(one.title), 1)
@@ -146,14 +142,18 @@ def _documents(manual: Manual) -> Iterator[_Document]:
             yield _Document(page, sections[0].title, section, links.get((page, anchor), []))
 
 
-def _weights(terms: set[str], documents: Sequence[_Document]) -> dict[str, float]:
-    """The fewer sections have a term, the higher is its weight."""
+def _weights(factors: Mapping[str, float], documents: Sequence[_Document]) -> dict[str, float]:
+    """The fewer sections have a term, the higher is its weight.
+
+    The square root keeps a question's incidental words, which are often rare in the manual, from
+    outweighing its subject.
+    """
     subjects = {term for one in documents for term in chain(one.title, one.links, *one.messages)}
     weights = {}
-    for term in terms:
+    for term, factor in factors.items():
         count = sum(term in one.body or term in one.title for one in documents)
-        rarity = math.log((len(documents) + 1) / (count + 0.5))
-        weights[term] = rarity if term in subjects else SIDE_WORD_WEIGHT * rarity
+        rarity = math.sqrt(math.log((len(documents) + 1) / (count + 0.5)))
+        weights[term] = factor * rarity * (1 if term in subjects else SIDE_WORD_WEIGHT)
     return weights
 
 
@@ -162,6 +162,8 @@ def _prominence(one: _Document) -> float:
     weight = next(
         weight for path, weight in _PAGE_WEIGHTS.items() if re.search(path, one.page.path)
     )
+    if one.section.level == 1:
+        weight *= INTRODUCTION_WEIGHT
     return weight * (1 + LINK_BONUS * math.log1p(one.link_count))
 
 
