@@ -242,7 +242,8 @@ class StreamingCall(Stream):
         self.method.counts.sent += count
         self._unanswered -= count
         streams.registry.sent_bytes += size - count * PREFIX_BYTES
-        self._queue((data, *rest), size)
+        if rest or not self._put_whole(data):
+            self._queue((data, *rest), size)
 
     @property
     def unsent(self) -> int:

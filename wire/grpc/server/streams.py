@@ -22,6 +22,7 @@ from trioetcd.wire.grpc.server.request_admission import SMALL_WINDOW, RequestAdm
 from trioetcd.wire.grpc.server.request_headers import CallBatch
 from trioetcd.wire.grpc.server.service import Registry
 from trioetcd.wire.http2.frames import (
+    HEADER,
     HEADER_BYTES,
     MAX_FRAME_BYTES,
     MAX_WINDOW,
@@ -266,6 +267,30 @@ class Stream:
         streams.send_queue.add_all(self, pieces, size)
         if streams.is_idle:
             streams.transport.flush_soon()
+
+    def _put_whole(self, data: bytes) -> bool:
+        """The fast path of `_queue`: a frame that fits the windows skips the send queue.
+
+        Only a connection without other output takes it, so a client that does not read still
+        fills the queue, which is what slows its stream.
+        """
+        streams, size = self._streams, len(data)
+        own, h2 = self.h2, streams.h2
+        if (
+            streams.backlog.short.unsent
+            or self.size
+            or self._head
+            or size > MAX_FRAME_BYTES
+            or size > own.outbound_flow_control_window
+            or size > h2.outbound_flow_control_window
+            or not streams.send_queue.bypass
+        ):
+            return False
+        own.outbound_flow_control_window -= size
+        h2.outbound_flow_control_window -= size
+        streams.answers += 1
+        streams.put(HEADER.pack(size << 8, 0, self.stream_id) + data)
+        return True
 
     async def drained(self, below: int) -> None:
         """Wait until fewer than `below` bytes are unsent."""

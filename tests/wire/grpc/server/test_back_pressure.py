@@ -18,6 +18,7 @@ from tests.wire.hostile.peer import (
 )
 from trioetcd.wire.back_pressure.backlog import LIST_BYTES, LONG_BYTES
 from trioetcd.wire.grpc.server.service import Method, ServerStream, UnaryCall
+from trioetcd.wire.grpc.server.streaming_call import SEND_BUFFER_BYTES
 
 pytestmark = pytest.mark.usefixtures("either_path")
 
@@ -108,3 +109,42 @@ async def test_responses_count_at_once_while_the_socket_is_full(autojump_clock):
         for count in (1, 2, 3):
             await trio.sleep(0.1)
             assert server.registry.backlogs.held // len(BODY) == count
+
+
+async def test_short_messages_wait_while_the_socket_is_full(autojump_clock):
+    server, sent, body = EchoServer(), [], bytes(8000)
+
+    async def trickle(stream: ServerStream) -> None:
+        while True:
+            await stream.send(body)
+            sent.append(len(body))
+            await trio.sleep(0.01)
+
+    server.registry.add(Method(LATE, stream=trickle))
+    async with attacked(server, reads=False) as peer:
+        await peer.hello((4, 1 << 30))
+        await peer.read()  # the settings, and nothing after them
+        await peer.send(window_update(0, 1 << 30), call(1, path=LATE))
+        await trio.sleep(2)
+        assert SEND_BUFFER_BYTES <= sum(sent) < SEND_BUFFER_BYTES + 4 * len(body)
+
+
+@pytest.mark.parametrize("size", [0, 1])
+@pytest.mark.parametrize("small", ["stream", "connection"])
+async def test_short_messages_stay_within_the_windows(small, size, autojump_clock):
+    server, body = EchoServer(), bytes(13_107 - 5 + size)  # five of size 0 fill the window exactly
+
+    async def trickle(stream: ServerStream) -> None:
+        for _ in range(6):
+            await stream.send(body)
+            await trio.sleep(0.01)
+
+    server.registry.add(Method(LATE, stream=trickle))
+    async with attacked(server) as peer:
+        await peer.hello((4, 65_535 if small == "stream" else 1 << 20))
+        await peer.send(*[window_update(0, 1 << 20)] * (small == "stream"), call(1, path=LATE))
+        with trio.move_on_after(1):
+            await peer.response(1)
+        assert server.registry.backlogs.held == 6 * len(message(body)) - 65_535
+        await peer.send(window_update(0, 1 << 20), window_update(1, 1 << 20))
+        assert (await peer.response(1)).body == 6 * message(body)

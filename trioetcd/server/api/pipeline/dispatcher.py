@@ -213,12 +213,11 @@ class ProposalsDispatcher:
             self._gathered_from = peer
 
     def _serve(self, calls: list[UnaryCall], batch: Batch) -> None:
-        handlers, is_open = self._handlers, self._gate.is_open
+        handlers, is_open = self._handlers, False
         for call in calls:
             try:
-                if (
-                    not is_open and call.method.kind == "unary"
-                ):  # the gate checks a stream as a whole
+                # The gate checks a stream as a whole.
+                if not (is_open or call.method.kind != "unary" or (is_open := self._gate.is_open)):
                     self._gate.check(call)
                 (call.next_step or handlers[call.method.path])(call, batch)
             except (EtcdError, NotYetApplied, DatabaseDamaged) as error:
