@@ -140,7 +140,8 @@ def applied_index(server: Server) -> int:
 @pytest.mark.realtime
 async def test_a_learner_that_has_caught_up_is_promoted(tmp_path):
     with running("trioetcd", tmp_path / "a", name="a") as first:
-        first.etcdctl("put", "a", "1")
+        for _ in range(20):  # so that doctor's own entries are less than a tenth of the log
+            first.etcdctl("put", "a", "1")
         learner = Server("trioetcd", tmp_path / "b", name="b")
         peers = [f"http://127.0.0.1:{one._peer_port}" for one in (first, learner)]
         first.etcdctl("member", "add", "b", "--learner", f"--peer-urls={peers[1]}")
