@@ -140,7 +140,7 @@ def test_who_waits_and_is_signalled_has_failed(server: Server, command, number: 
     assert both(run) == Ended(1, b"", b"Error: context canceled\n")
 
 
-@pytest.mark.parametrize("number", SIGNALS)
+@pytest.mark.parametrize("number", [signal.SIGINT])  # the next test has SIGTERM
 def test_a_locks_command_is_let_end(server: Server, tmp_path: Path, number: signal.Signals):
     def run(name: str) -> Ended:
         gate = tmp_path / name
@@ -153,6 +153,17 @@ def test_a_locks_command_is_let_end(server: Server, tmp_path: Path, number: sign
             return locked.end()
 
     assert both(run) == Ended(7, b"begun\ndone\n", b"Error: exit status 7\n")
+
+
+def test_sigterm_reaches_a_locks_command_unlike_with_etcdctl(server: Server):
+    def run(name: str) -> Ended:
+        script = "trap 'echo stopped; exit 8' TERM; echo begun; sleep 3 & wait; exit 7"
+        with started(name, server, "lock", "k4", "--", "sh", "-c", script) as locked:
+            locked.lines(1)
+            return locked.end(signal.SIGTERM)
+
+    assert run("etcdctl") == Ended(7, b"begun\n", b"Error: exit status 7\n")
+    assert run("ours") == Ended(8, b"begun\nstopped\n", b"Error: exit status 8\n")
 
 
 @pytest.mark.parametrize("shape", ["simple", "json", "fields"])
