@@ -32,7 +32,7 @@ async def queues(client):
         for value in ("claimed", "free"):
             await make(f"{kind}-crashed").put(value)
         await held.enter_async_context(make(f"{kind}-crashed").take(ttl=HOUR))
-        if MINOR >= 5:
+        if MINOR >= 5:  # from 0.12 on, the two retried items also leave records with their errors
             for name, policy in (
                 ("dead", {"max_attempts": 1}),
                 ("failed", {"retry_delay": 0}),

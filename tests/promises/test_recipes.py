@@ -11,6 +11,7 @@ import pytest
 
 from tests.promises.history import LAST_RELEASE
 from trioetcd import DoNotRetry, LeaseLost, RetryLater, blocking
+from trioetcd.client.recipes.queue.protocol.settlement import KEPT_ERRORS
 
 pytestmark = [pytest.mark.slow, pytest.mark.core]
 both_kinds = pytest.mark.parametrize("kind", ["queue", "priority_queue"])
@@ -113,6 +114,37 @@ def test_an_old_worker_respects_the_decisions_of_jobs(old, etcd, kind, serial):
     ours.wait_until_empty(120)
     numbers = [int(done.get().split()[0]) for _ in range(done.length())]
     assert (numbers if serial else sorted(numbers)) == list(range(10))
+
+
+@both_kinds
+@pytest.mark.parametrize("ordered", [False, True])
+@pytest.mark.parametrize("end", ["take", "get", "cancel", "worker"])
+def test_the_last_release_leaves_no_error_of_a_retry_behind(old, etcd, kind, ordered, end):
+    client, theirs = etcd.client, f"client.{kind}('jobs', ordered={ordered}, retry_delay=0)"
+    ours, count = getattr(client, kind)("jobs", ordered=ordered, retry_delay=0), 30
+
+    def errors() -> int:
+        return sum(b"KeyError: 'planted'" in kv.value for kv in client.get_prefix(""))
+
+    for number in range(count):
+        ours.put(number, id=number)
+    for _ in range(count):
+        with suppress(KeyError), ours.take() as job:
+            raise KeyError("planted")
+    assert errors() == (1 if ordered else KEPT_ERRORS)
+    assert old(f"{theirs}.status().waiting") == count
+    if end == "take":  # a failure of theirs does not inherit the error
+        assert old(f"attempt({theirs}, True)") == ["0", job.attempt + 1]
+        assert errors() == (0 if ordered else KEPT_ERRORS - 1)
+        assert sorted(map(int, old(f"drain({theirs})"))) == list(range(count))
+    elif end == "get":
+        assert old(f"[int({theirs}.get()) for _ in range({count})]") == list(range(count))
+    elif end == "cancel":
+        assert old(f"all({theirs}.cancel(number) for number in range({count}))")
+    else:
+        old(f"{theirs}.run_worker(lambda job: None, 16).is_running")
+    ours.wait_until_empty(60)
+    assert not [kv.key for kv in client.get_prefix("") if kv.key.endswith(b"~attempt")]
 
 
 @both_kinds

@@ -11,6 +11,7 @@ from queue import SimpleQueue
 import pytest
 
 from tests.promises.history import COMMITS, minor_of
+from trioetcd.client.recipes.queue.protocol.keys import Attempt
 from trioetcd.errors import BarrierHeld, NotAcquired
 
 pytestmark = [pytest.mark.slow, pytest.mark.core]
@@ -73,6 +74,9 @@ def test_items_claims_dead_letters_and_ids_of_queues(version: str, write_keys, e
             assert drain(queue("failed"), 1) == [("failed", 2)]
             assert queue("retried").status().delayed == 1
             assert_refused(queue("retried").take(wait=0))
+            records = client.get_prefix(f"__claims/{kind}-retried/~retry-")
+            errors = [Attempt.decode(kv).error for kv in records]
+            assert errors == ["KeyError: 'planted'"] * (minor >= 12)
         if minor >= 6:
             assert not any(queue("ids").put("again", id=id) for id in ("now", "later"))
             assert queue("ids").status().delayed == 1

@@ -14,6 +14,7 @@ from tests.cli.tools.jobs.samples import make_dead
 from tests.cli.tools.ui.browser import OUTSIDE, Page
 from tests.cli.tools.ui.scene import Scene, go, secure_pair
 from trioetcd import op
+from trioetcd.client.recipes.queue.protocol.keys import attempt_key
 from trioetcd.wire.support.fan_out import ask_all
 from trioetcd.wire.support.tasks import background_tasks
 
@@ -246,18 +247,38 @@ async def test_a_mistyped_queue_differs_from_an_idle_one(page: Page, place):
 
 
 @pytest.mark.parametrize("is_ordered", [False, True])
-async def test_a_delayed_item_has_its_attempts(page: Page, ours, is_ordered: bool):
+async def test_a_delayed_item_has_its_attempts_and_error(page: Page, ours, is_ordered: bool):
     queue = ours.queue(f"retried{is_ordered}", retry_delay=300, ordered=is_ordered)
     await queue.put("the item")
     with suppress(ValueError):
         async with queue.take():
-            raise ValueError
+            raise ValueError("no such <b>image</b>")
     await go(page, f"/c/ours/queues?name=retried{is_ordered}")
     cell = "main.querySelector('[data-label=\"{}\"]').innerText"
     await page.until(f"{cell.format('Failed attempts')} == '1'")
-    assert await page.run(cell.format("Error")) == "unknown; see the worker's log"
+    assert await page.run(cell.format("Error")) == "ValueError: no such <b>image</b>"
     await page.click("a", "Show the value")
     await page.shows("the item")
+
+
+async def test_stored_errors_come_first_and_others_are_unknown(page: Page, ours):
+    queue = ours.queue("many", retry_delay=300)
+    await queue.put_many(["early"] * 25, delay=200)
+    for number in range(3):
+        await queue.put("item")
+        with suppress(ValueError):
+            async with queue.take():
+                raise ValueError(number)
+    keys = [kv.key for kv in await ours.get_prefix("many/")]
+    await ours.delete(keys[-1])  # its record stays
+    await ours.delete(attempt_key(keys[-2]))  # as if release 0.11 had delayed it
+    errors = "[...main.querySelectorAll('[data-label=Error]')].map((one) => one.innerText)"
+    await go(page, "/c/ours/queues?name=many")
+    await page.shows("Only 20 are shown, first those whose errors are stored.")
+    assert await page.run(errors) == ["ValueError: 0", *["–"] * 19]
+    await ours.txn(then=[op.delete(key) for key in keys[:25]])
+    await page.until(f"{errors}.length == 2")
+    assert await page.run(errors) == ["ValueError: 0", "unknown; see the worker's log"]
 
 
 async def test_a_finding_leads_to_all_that_it_concerns(page: Page, ours):

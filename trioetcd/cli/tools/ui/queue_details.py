@@ -4,31 +4,32 @@ from __future__ import annotations
 
 from trioetcd.cli.tools.ui.protocol import JSONObject, text_of
 from trioetcd.client import Client, QueueStatus
-from trioetcd.client.recipes.queue.protocol.keys import QueueKeys
+from trioetcd.client.recipes.queue.census import read_keys
+from trioetcd.client.recipes.queue.protocol.keys import Attempt, QueueKeys
 from trioetcd.client.recipes.queue.protocol.view import View, view_reads
 
 SHOWN_ITEMS = 20
 
 
 async def queue_details(client: Client, name: bytes, status: QueueStatus) -> JSONObject:
-    """`delayed` has the first items that were put with a delay, or that wait after a failure.
+    """`delayed` has some of the items that were put with a delay, or that wait after a failure.
 
-    A failure is stored in the item's key, or else in its attempt record.  Neither has the error,
-    unless the item is dead and its letter could not be written.
+    Those whose errors are stored come first, because a queue keeps only a few errors.
     """
     keys = QueueKeys(name, has_priorities=status.has_priorities)
     read = await client.txn(then=view_reads(keys, SHOWN_ITEMS))
     view = View(keys, read.listings, read.revision)
-    delayed = {
-        item.key: {"attempts": item.attempts, "due": item.due, "error": ""}
-        for item in map(keys.parse, view.delayed)
-        if item.key not in view.held
-    }
-    for key, (attempt, _) in view.failures.items():
-        if attempt.due or attempt.fatal_error:
-            failure = {"attempts": attempt.number, "due": attempt.due}
-            delayed[key] = {**failure, "error": attempt.fatal_error}
-    first = [{"key": text_of(key), **item} for key, item in delayed.items()][:SHOWN_ITEMS]
+    # A record outlives an item that another program has deleted.
+    recorded = await read_keys(client, list(view.failures), 0)
+    delayed = []
+    for key, kv in {kv.key: kv for kv in (*view.delayed, *recorded)}.items():
+        item = keys.parse(kv)
+        last = view.failures[key].attempt if key in view.failures else Attempt.neutral(0)
+        due, error = last.due or item.due, last.fatal_error or last.error
+        if key not in view.held and (item.is_delayed or due or error):
+            attempts = max(item.attempts, last.number)
+            delayed.append({"key": text_of(key), "attempts": attempts, "due": due, "error": error})
+    first = sorted(delayed, key=lambda one: (not one["error"], one["due"]))[:SHOWN_ITEMS]
     has_items = status.waiting or status.running or status.delayed or status.dead
     return {
         "is_in_use": bool(has_items or view.line or view.has_reserve),

@@ -6,6 +6,7 @@
     NAME/~retry-PRIORITY-DUE-ATTEMPTS-ITEM  the item NAME/ITEM, while it is delayed
     __claims/NAME/ITEM                      a worker's claim, under the worker's lease
     __claims/NAME/ITEM~attempt              the claim's attempt record, which outlives a crash
+    __claims/NAME/~retry-...~attempt        a record that only keeps the error of a delayed item
     __claims/NAME/~ticket-RANDOM            a worker's place in the line
     __claims/NAME/~reserve-N                space for one claim, in case a quota becomes full
     __NAME/PRIORITY                         the guard of Go's priority queue
@@ -103,6 +104,7 @@ class Attempt(NamedTuple):
     fatal_error: str = ""  # set if the item is dead, but its dead letter could not be written
     is_suspect: bool = False  # the item may be the cause of its workers' crashes
     is_final: bool = False  # the job has ruled out a retry, whatever `max_attempts` is
+    error: str = ""  # why the attempt has failed, if the item will be retried; only for display
 
     @classmethod
     def neutral(cls, failures: int) -> Attempt:
@@ -118,8 +120,10 @@ class Attempt(NamedTuple):
         """A value that no worker has written counts as no attempt."""
         with suppress(*MALFORMED):
             fields = cls._field_defaults | json.loads(kv.value)
-            kinds = zip(cls._fields, (int, float, bool, int, float, str, bool, bool), strict=True)
-            found = cls(*(kind(fields[name]) for name, kind in kinds))
+            kinds = int, float, bool, int, float, str, bool, bool, str
+            found = cls(
+                *(kind(fields[name]) for name, kind in zip(cls._fields, kinds, strict=True))
+            )
             if all(0 <= one < MAX_FIELD for one in (found.number, found.started, found.due)):
                 return found
         return cls.neutral(0)
@@ -201,6 +205,11 @@ class QueueKeys:
         """The key that an item has while it is not delayed."""
         retry = _RETRY.fullmatch(item_key.removeprefix(self.items))
         return self.items + retry[3] if retry else item_key
+
+    def only_keeps_error(self, item_key: bytes, record: Attempt) -> bool:
+        """Whether the record of a delayed item says no more than the item's key, and an error."""
+        retry = record.error and _RETRY.fullmatch(item_key, len(self.items))
+        return bool(retry and record._replace(error="") == Attempt.neutral(int(retry[2])))
 
     def retries_of(self, priority: int) -> bytes:
         """The prefix of the delayed items with this priority."""

@@ -87,6 +87,7 @@ class RetryPolicy:
             due=at + delay,
             fatal_error=error if is_dead else "",
             is_final=is_final,
+            error="" if is_dead else error,
         )
 
     def deferred(self, attempt: Attempt, at: float, delay: float) -> Attempt:

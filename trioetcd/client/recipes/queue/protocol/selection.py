@@ -127,11 +127,16 @@ class Selection:
 
     def _failures(self, view: View) -> dict[bytes, Failure]:
         prefix, unrecorded = self._keys.items, self._experience.unrecorded
+        recorded = {
+            name: one
+            for name, one in view.failures.items()
+            if not self._keys.only_keeps_error(name, one.attempt)
+        }
         if not unrecorded:
-            return view.failures
+            return recorded
         for item_key in view.missing(prefix + name for name in unrecorded):
             del unrecorded[item_key.removeprefix(prefix)]
-        return {prefix + name: failure for name, failure in unrecorded.items()} | view.failures
+        return {prefix + name: failure for name, failure in unrecorded.items()} | recorded
 
     def _in_order(
         self, view: View, heads: Heads, failures: dict[bytes, Failure], now: float

@@ -14,6 +14,9 @@ space, and each refusal leads to the next one.  A form also says whether to rest
 the space that is kept for one claim.  In the last forms, only this client remembers the failure.
 Other workers may then retry the item too early or too often, but the item stays.
 
+The error of a retried item is kept in a record, for people to read.  It is the first thing that a
+refusal removes, so it never decides where an item is placed.
+
 Pure.
 """
 
@@ -26,17 +29,18 @@ from zlib import crc32
 
 from trioetcd.client.errors import shown
 from trioetcd.client.recipes.queue.protocol.dead_letters import encode_letter
-from trioetcd.client.recipes.queue.protocol.keys import Attempt, attempt_key, claim_key
+from trioetcd.client.recipes.queue.protocol.keys import CLAIMS, Attempt, attempt_key, claim_key
 from trioetcd.client.recipes.queue.protocol.outcomes import Effects, Notice, Outcome, Reserve
 from trioetcd.client.recipes.queue.protocol.refusals import is_too_large
 from trioetcd.client.recipes.queue.protocol.selection import BATCH_BYTES
 from trioetcd.client.recipes.queue.protocol.view import Failure, is_unclaimed
-from trioetcd.client.txn import Condition, Operation, Txn, delete, get, key, put, txn
+from trioetcd.client.txn import Condition, Operation, Txn, delete, get, get_prefix, key, put, txn
 from trioetcd.client.values import KeyValue
 from trioetcd.wire.errors import EtcdError, NoSpace, PermissionDenied
 
 REFUSED_LETTER_SECONDS = 1.0  # at least, until a refused dead letter is written again
 READ_BATCH = 16  # failed items in one response; each may have more than a megabyte
+KEPT_ERRORS = 20  # of delayed items, beyond which no error is added; every view has to read them
 
 
 class Place(Enum):
@@ -76,14 +80,17 @@ class Settlement(Outcome):
         return [claim.is_held()] if self.is_own else is_unclaimed(claim.item_key, claim.token)
 
     def operation(self) -> Operation:
-        return txn(self.conditions(), [get(self.claim.item_key)])
+        errors = get_prefix(CLAIMS + self.keys.retries, limit=1, keys_only=True)
+        return txn(self.conditions(), [get(self.claim.item_key), errors])
 
     def effects(self, result: Txn) -> Effects:
         if not result.succeeded:
             return Effects()
         kv = result.get(self.claim.item_key) or KeyValue(self.claim.item_key, b"", 0, 0, 0, 0)
-        failure = Failure(self.ended, result.revision)
-        forms, is_own = self._forms(kv), self.is_own
+        forms, is_own, ended = self._forms(kv), self.is_own, self.ended
+        if forms[0][0] is Place.RETRY_KEY and result.listings[-1].count >= KEPT_ERRORS:
+            ended = ended._replace(error="")
+        failure = Failure(ended, result.revision)
         return Effects([Placement(self.keys, self.claim, self, kv, failure, forms, is_own=is_own)])
 
     def _forms(self, kv: KeyValue) -> list[tuple[Place, Reserve]]:
@@ -120,7 +127,7 @@ class Placement(Outcome):
 
     @property
     def size(self) -> int:
-        return len(self.kv.value)
+        return len(self.kv.value) + len(self.failure.attempt.error)
 
     @property
     def _place(self) -> Place:
@@ -158,6 +165,9 @@ class Placement(Outcome):
                 move = [put(new, kv.value), delete(kv.key), delete(record)]
                 if self._place is Place.RETRY_KEY:
                     move += [put(one, new.removeprefix(keys.items)) for one in ids]
+                if attempt.error:
+                    note = Attempt.neutral(attempt.number)._replace(error=attempt.error)
+                    move.append(put(attempt_key(new), note.encode()))
                 return move
             case Place.RECORD:
                 return [put(record, attempt.encode())]
@@ -171,6 +181,9 @@ class Placement(Outcome):
             is_new = self._place is not Place.LATER
             self.forms, self.form = [(Place.LATER, Reserve.IGNORE)], 0
             return is_new and self.is_own
+        if (attempt := self.failure.attempt).error:
+            self.failure = self.failure._replace(attempt=attempt._replace(error=""))
+            return True
         refused, has_next = self._place, super().shrink(refusal, now)
         if refused is not Place.RECORD and self._place is Place.RECORD:
             self._stay_after(refusal, now)
@@ -181,7 +194,7 @@ class Placement(Outcome):
     def _stay_after(self, refusal: EtcdError, now: float) -> None:
         attempt, self.refusal = self.failure.attempt, refusal
         if is_too_large(refusal):  # it can never become a dead letter, so its job is retried
-            attempt = attempt._replace(fatal_error="", is_final=False)
+            attempt = attempt._replace(fatal_error="", is_final=False, error=attempt.fatal_error)
         elif attempt.fatal_error:
             attempt = attempt._replace(due=max(attempt.due, now + REFUSED_LETTER_SECONDS))
         self.failure = self.failure._replace(attempt=attempt)

@@ -27,7 +27,7 @@ function delayedItems({ delayed, has_more_delayed: hasMore }, { cluster, paramet
   const item = (one) => el("a", { href: address(cluster, "keys", { key: namespace + one.key }) }, "Show the value");
   const rows = delayed.map((one) => [time(one.due || null), number(one.attempts), error(one), item(one)]);
   const columns = ["Next attempt", "Failed attempts", "Error", "Item"];
-  return el("section", { class: "card stack", "data-key": "delayed" }, el("h2", {}, "Delayed items"), table(columns, rows, delayed.map((one) => one.key)), hasMore && omitted(`Only the first ${rows.length} are shown.`));
+  return el("section", { class: "card stack", "data-key": "delayed" }, el("h2", {}, "Delayed items"), table(columns, rows, delayed.map((one) => one.key)), hasMore && omitted(`Only ${rows.length} are shown, first those whose errors are stored.`));
 }
 
 function counts(all, { cluster, parameters: { namespace } }) {
