@@ -20,6 +20,7 @@ from trioetcd.cli.formatting import printable_json
 FORMAT = "trioetcd-export"
 VERSION = 1
 MAX_NUMBER = (1 << 63) - 1
+MAX_BLANK_LINES = 10_000  # in a row; `export` writes none, but an editor may add a few
 # Parsed JSON can take thirty times the memory of its text.  Only strings are long in a valid line.
 MAX_TOKENS = 100_000  # in a line: strings, and bytes outside of strings
 _TOKENS = re.compile(rb'(?:"(?:[^"\\]++|\\.)*+"|.){0,%d}+' % MAX_TOKENS, re.DOTALL)
@@ -79,7 +80,7 @@ def read(lines: Iterator[bytes]) -> Iterator[FileHeader | Item]:
     Raises:
         InvalidLine: a line has another format, or the last line is missing.
     """
-    rows = ((number, line) for number, line in enumerate(lines, 1) if not line.isspace())
+    rows = _numbered(lines)
     number, line = next(rows, (0, b""))
     if number:
         is_foreign = len(line) > MAX_TOKENS and FORMAT.encode() not in line
@@ -100,6 +101,20 @@ def read(lines: Iterator[bytes]) -> Iterator[FileHeader | Item]:
             yield _item(row, number)
             count += 1
     raise InvalidLine(f"line {number + 1}: the end marker is missing; the file is truncated")
+
+
+def _numbered(lines: Iterator[bytes]) -> Iterator[tuple[int, bytes]]:
+    """The lines that are not blank, with their numbers.  Raises InvalidLine."""
+    previous = 0
+    for number, line in enumerate(lines, 1):
+        if not line.isspace():
+            previous = number
+            yield number, line
+        elif number - previous > MAX_BLANK_LINES:
+            raise InvalidLine(
+                f"line {previous + 1}: more than {MAX_BLANK_LINES} blank lines in a row; not a "
+                "file that `trioetcd ctl export` has written"
+            )
 
 
 def _parse(line: bytes, number: int) -> dict[str, Any]:
