@@ -44,12 +44,30 @@ def places(data_dir: str, wal_dir: str = "") -> tuple[str, str]:
 
 
 def is_go(disk: Disk, data_dir: str) -> bool:
-    """Whether etcd wrote the data directory: its database is bbolt's."""
+    """Whether etcd wrote the data directory: its database is bbolt's.  Raises CommandFailed."""
+    check_depth(disk, data_dir)
     snap = places(data_dir)[0]
     try:
         return is_foreign(disk, snap)
     except OSError as error:
         raise CommandFailed(f"open {error.filename or snap}: {reason(error)}") from error
+
+
+def check_depth(disk: Disk, data_dir: str) -> None:
+    """Raise CommandFailed if the path leads into a data directory, as `DIR/member` does."""
+
+    def has_member(directory: Path) -> bool:
+        with suppress(OSError):  # the command reports that itself
+            return bool({"snap", "wal"}.intersection(disk.list(f"{directory}/member")))
+        return False
+
+    path = Path(os.path.abspath(data_dir))
+    for inner in () if has_member(path) else (path, *path.parents)[:3]:  # up to member/snap/db
+        if inner.name == "member" and has_member(inner.parent):
+            raise CommandFailed(
+                f"{data_dir} is only a part of a data directory: pass {inner.parent}, which "
+                "contains the folder `member`"
+            )
 
 
 def listed(disk: Disk, directory: str) -> list[str]:
@@ -69,6 +87,7 @@ def opened(
     Raises:
         CommandFailed: it is no directory of trioetcd, it is broken, or a member runs on it.
     """
+    check_depth(disk, data_dir)
     snap, wal = places(data_dir, wal_dir)
     if FILE_NAME not in listed(disk, snap):
         if is_go(disk, data_dir):

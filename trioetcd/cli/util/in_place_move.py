@@ -31,7 +31,15 @@ from trioetcd.cli.util.conversion import (
     write_for_etcd,
     write_for_trioetcd,
 )
-from trioetcd.cli.util.data_dir import is_go, listed, locked, opened, places, spare_hint
+from trioetcd.cli.util.data_dir import (
+    check_depth,
+    is_go,
+    listed,
+    locked,
+    opened,
+    places,
+    spare_hint,
+)
 from trioetcd.cli.util.directory_swap import Exchange
 from trioetcd.server.storage.leftovers import MOVING
 from trioetcd.wire.net.network import reason
@@ -57,6 +65,7 @@ def move(task: Move, disk: Disk, open_engine: Callable[[Path], Engine]) -> str:
     Raises CommandFailed.
     """
     data_dir = task.data_dir.rstrip("/") or "/"
+    check_depth(disk, data_dir)
     task = replace(task, data_dir=data_dir, wal_dir=_elsewhere(data_dir, task.wal_dir))
     exchange = Exchange.of(data_dir, task.wal_dir)
     program = "etcd" if task.back else "trioetcd"

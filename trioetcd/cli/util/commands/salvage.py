@@ -55,8 +55,9 @@ def _salvager(
 ) -> Salvager:
     disk, parsed = invocation.disk, invocation.parsed
     snap, wal = places(path, parsed.text("wal-dir"))
+    is_etcd = is_go(disk, path)
     names = [name for name in (FILE_NAME, FILE_NAME + DAMAGED_SUFFIX) if name in listed(disk, snap)]
-    if is_go(disk, path) or not (names or listed(disk, wal) or spares(disk, snap)):
+    if is_etcd or not (names or listed(disk, wal) or spares(disk, snap)):
         raise CommandFailed(f"{path} is not a trioetcd data directory")
     settings = NodeSettings(
         election_timeout=parsed.number("election-timeout") / 1000,
