@@ -102,14 +102,16 @@ ALL_KEYS = KeyRanges([(b"\0", OPEN_END)])
 
 def with_permission(role: authpb.Role, given: authpb.Permission) -> authpb.Role:
     """The role with a permission, which replaces one on the same keys."""
-    permissions = list(role.keyPermission)
+    changed = authpb.Role()
+    changed.CopyFrom(role)  # much faster than a list of its permissions
+    permissions = changed.keyPermission
     at = bisect_left(permissions, given.key, key=_key_of)
     found = permissions[at] if at < len(permissions) else None
     if found is not None and _is_on(found, given.key, given.range_end):
         found.permType = given.permType
     else:
         insort(permissions, given, key=_key_of)
-    return authpb.Role(name=role.name, keyPermission=permissions)
+    return changed
 
 
 def without_permission(role: authpb.Role, key: bytes, range_end: bytes) -> authpb.Role:
