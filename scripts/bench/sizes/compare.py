@@ -14,11 +14,12 @@ import re
 import shlex
 import shutil
 import signal
+import socket
 import subprocess
 import sys
 import time
 from collections.abc import Callable, Sequence
-from contextlib import suppress
+from contextlib import ExitStack, suppress
 from pathlib import Path
 from typing import NamedTuple
 
@@ -117,6 +118,7 @@ class Bench:
         )
         self._startup = 0.0
         self._server: Server
+        self._peer_url = ""
 
     def compare(self, scene: Scene, count: int, value_bytes: int) -> bool:
         """Print the scene's rows, and return whether any is marked."""
@@ -139,19 +141,27 @@ class Bench:
         self._folder.mkdir()
         flags = [flag.replace("FOLDER", str(self._folder)) for flag in scene.flags]
         serve = [*self._env, sys.executable, "-P", "-m", "trioetcd", "serve", *flags]
-        self._server = Server("sizes", serve, self._folder)
-        try:
+        self._server = Server("sizes", serve, self._folder, count if scene.is_cluster else 1)
+        with ExitStack() as stack:
+            stack.callback(shutil.rmtree, self._folder)
+            stack.callback(self._server.stop)
             self._server.start()
+            closed_port = stack.enter_context(socket.socket())
+            closed_port.bind(("127.0.0.1", 0))
+            self._peer_url = f"http://127.0.0.1:{closed_port.getsockname()[1]}"
+            for _ in range(count if scene.has_clients else 0):
+                stack.enter_context(blocking.open_client(self._server.addresses[0])).get("absent")
             if not self._startup:
                 runs = (self._run_step(Step("ctl get absent"), 0, 0) for _ in range(3))
                 self._startup = min(result.client.seconds for result in runs)
             return [self._run_step(step, count, value_bytes) for step in scene.steps]
-        finally:
-            self._server.stop()
-            shutil.rmtree(self._folder)
 
     def _run_step(self, step: Step, count: int, value_bytes: int) -> Result:
-        kind, *words = shlex.split(step.line)
+        kind, *words = (
+            word.replace("{n}", str(number))
+            for word in shlex.split(step.line)
+            for number in range(count if "{n}" in word else 1)
+        )
         if kind == "util":
             self._server.stop()
         elif kind == "ctl":
@@ -174,7 +184,8 @@ class Bench:
         """Run a command in the scene's folder.  Also returns why it has failed, if it has."""
         folder, url = self._folder, f"http://{self._server.addresses[0]}"
         before = (folder / "before").read_text() if (folder / "before").exists() else ""
-        meanings = {"TOOL": tool, "URL": url, "BEFORE": before}
+        meanings = {"TOOL": tool, "URL": url, "BEFORE": before, "PEER": self._peer_url}
+        meanings["LEADER"] = self._server.addresses[self._server.leader]
         until, until_key, *words = _filled((step.until, step.until_key, *command), meanings)
 
         def is_done() -> bool:
@@ -188,11 +199,11 @@ class Bench:
             open(folder / step.output, "wb") as out,
             open(folder / "errors", "wb") as err,
             subprocess.Popen(
-                [*self._env, sys.executable, "-S", HERE / "launcher.py", "used", *words],
+                [*self._env, sys.executable, "-S", HERE / "launcher.py", folder / "used", *words],
                 stdin=stdin,
                 stdout=out,
                 stderr=err,
-                cwd=folder,
+                cwd=folder / step.directory if (folder / step.directory).is_dir() else folder,
             ) as process,
         ):
             is_in_time = _wait(process, is_done)

@@ -2,7 +2,7 @@
 
     python programs.py NAME URL COUNT VALUE_BYTES
 
-They use only the public client, so that they also run on an earlier commit.
+They use the public client wherever they can, so that they also run on an earlier commit.
 """
 
 from __future__ import annotations
@@ -10,6 +10,7 @@ from __future__ import annotations
 import json
 import logging
 import random
+import shutil
 import sys
 from collections.abc import Awaitable, Callable
 from contextlib import AbstractAsyncContextManager
@@ -94,6 +95,7 @@ class Programs:
 
     async def wrong_files(self) -> None:
         await trio.Path("wrong.json").write_text(json.dumps([{"a": []}] * 100 * self.count))
+        await trio.Path("blank.txt").write_text("\n" * 5000 * self.count)
         await trio.Path("trioetcd").mkdir()
         levels = range(self.count.bit_length() + 8)  # each doubles what the aliases stand for
         merges = "".join(f"a{n + 1}: &a{n + 1} {{<<: [*a{n}, *a{n}]}}\n" for n in levels)
@@ -118,6 +120,27 @@ class Programs:
             await self.client.put(f"leased/{number}", "", lease_id=1)
 
         await self.each(contender)
+
+    async def settled_cluster(self) -> None:
+        """Note a follower.  Members accept a change after five seconds of being connected."""
+        await trio.sleep(6)
+        leader = (await self.client.maintenance.status()).leader_id
+        ids = [one.id for one in await self.client.cluster.members() if one.id != leader]
+        await trio.Path("before").write_text(f"{min(ids, default=leader):x}")
+
+    async def learner(self) -> None:
+        [learner] = [one for one in await self.client.cluster.members() if one.is_learner]
+        await trio.Path("before").write_text(f"{learner.id:x}")
+
+    async def alarms(self) -> None:
+        """The alarms of so many former members."""
+        await self.each(lambda n: self.client.maintenance._alarm("ACTIVATE", n + 1, "CORRUPT"))
+        assert len(await self.client.maintenance.alarms()) == self.count
+
+    async def certificates(self) -> None:
+        for file in list(await trio.Path("certs").glob("user*")):
+            for number in range(self.count):
+                shutil.copy(file, file.with_name(file.name.replace("user", f"user-{number}")))
 
     async def many_queues(self) -> None:
         await self.each(lambda number: self.client.queue(f"queues/{number}").put("item"))
@@ -151,6 +174,38 @@ class Programs:
 
         await self.client.auth.add_role("shared")
         await self.each(add)
+
+    async def permissions(self) -> None:
+        """A role with so many permissions, and a user with so many roles."""
+        auth = self.client.auth
+
+        async def add(number: int) -> None:
+            await auth.grant("wide", f"app/{number}", access="read")
+            await auth.grant_role("root", f"u{number}")
+
+        await self.users()
+        await auth.add_user("root", "first")
+        for role in ("root", "wide"):
+            await auth.add_role(role)
+            await auth.grant_role("root", role)
+        await self.each(add)
+
+    async def quotas(self) -> None:
+        async def limit(number: int) -> None:
+            await self.client.maintenance.set_quota(f"limited/{number}/", max_keys=10)
+            await self.client.put(f"limited/{number}/key", self.value())
+
+        await self.each(limit)
+
+    async def watches(self) -> None:
+        """So many watches receive one event each."""
+
+        async def watch(number: int) -> None:
+            async with self.client.watch(f"watched/{number}") as events:
+                await self.client.put(f"watched/{number}", self.value())
+                await anext(events)
+
+        await self.each(watch, self.count)
 
     async def stm(self) -> None:
         async def append(number: int) -> None:
@@ -193,6 +248,23 @@ class Programs:
 
     async def leadership(self) -> None:
         await self.contend(lambda _: self.client.leadership("election", self.value()))
+
+    async def terms(self) -> None:
+        async def lead(_: int) -> None:
+            async with await anext(self.client.terms("election")):
+                pass
+
+        await self.each(lead, self.count)
+
+    async def observe(self) -> None:
+        """So many observers learn of one leader."""
+
+        async def observer(_: int) -> None:
+            async with self.client.observe("election") as leaders:
+                await anext(leaders)
+
+        async with self.client.leadership("election", self.value()):
+            await self.each(observer, self.count)
 
     async def run_as_leader(self) -> None:
         """One process leads so many elections."""

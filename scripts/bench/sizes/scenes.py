@@ -10,9 +10,10 @@ SMALL, LARGE = 100, 256 << 10  # bytes of a value
 class Step(NamedTuple):
     """A command of `trioetcd`, or `run NAME` for a method in `programs.py`.
 
-    In the line, TOOL stands for "ours" or "etcd", URL for the member, and BEFORE for the revision
-    that the latest preparation has noted.  Files are relative to a scratch folder.  The member is
-    stopped before the first command of `util`.
+    In the line, TOOL stands for "ours" or "etcd", URL for the member, LEADER for the first leader,
+    PEER for a closed port, and BEFORE for the revision or ID that the latest preparation has noted.
+    A word with {n} is repeated for each number below the count.  Files are relative to a scratch
+    folder.  The member is stopped before the first command of `util`.
     """
 
     line: str
@@ -23,6 +24,7 @@ class Step(NamedTuple):
     until_key: str = ""  # or once it has written this key
     stdin: str = ""
     output: str = "output"  # the file for its standard output
+    directory: str = ""  # in which it runs, if an earlier step has created that
     is_measured: bool = True
 
 
@@ -41,6 +43,8 @@ class Scene(NamedTuple):
     counts: dict[int, int]  # the usual count, by the bytes of a value
     steps: list[Step]
     flags: tuple[str, ...] = ()  # of the member
+    is_cluster: bool = False  # the count is that of the members, of which the first is measured
+    has_clients: bool = False  # as many clients as the count are connected to the member
 
 
 def recipe(name: str, small: int, large: int = 0) -> Scene:
@@ -103,12 +107,17 @@ SCENES = [
             both("util snapshot status ours.db"),
             both("util snapshot restore ours.db --data-dir TOOL"),
             both("util defrag --data-dir TOOL"),
+            Step("ctl snapshot status ours.db"),
+            Step("ctl snapshot restore ours.db --data-dir restored"),
             Step("util hashkv ours.db"),
             Step("util du ours.db"),
             Step("util verify data-0"),
             Step("util wal dump data-0", streams=True),
             Step("util salvage data-0 --output salvaged.db"),
             Step("util migrate --data-dir data-0 --output migrated.db"),
+            Step("util migrate --in-place data-0 --back --force --target-version 3.5"),
+            Step("util migrate --data-dir data-0 --output migrated"),
+            Step("util migrate --in-place data-0"),
         ],
     ),
     Scene(
@@ -134,6 +143,7 @@ SCENES = [
         [
             prepare("wrong_files"),
             Step("ctl import wrong.json", status=1),
+            Step("ctl import blank.txt", status=1),
             Step("ctl --profile missing get a", status=1),
         ],
     ),
@@ -159,6 +169,80 @@ SCENES = [
             both("ctl user grant-role TOOL TOOL"),
             both("ctl user delete TOOL"),
             Step("ctl role delete shared"),
+        ],
+    ),
+    Scene(
+        "permissions",
+        {SMALL: 100},
+        [
+            Step("run permissions"),
+            both("ctl user get root --detail"),
+            both("ctl role get wide"),
+            Step("ctl role revoke-permission wide app/0"),
+            Step("ctl user revoke-role root u0"),
+            Step("ctl user passwd root --interactive=false", stdin="secret\n"),
+            both("ctl auth status"),
+            Step("ctl auth enable"),
+            Step("ctl auth disable --user root:secret"),
+        ],
+        ("--bcrypt-cost=4",),
+    ),
+    Scene(
+        "quotas",
+        {SMALL: 20},
+        [
+            Step("run quotas"),
+            Step("ctl quota set other/ --keys 10"),
+            Step("ctl quota list -w json"),
+            Step("ctl quota remove other/"),
+        ],
+    ),
+    Scene(
+        "members",
+        {SMALL: 1},
+        [
+            prepare("settled_cluster"),
+            both("ctl member list"),
+            *(both(f"ctl endpoint {word} --cluster") for word in ("health", "status", "hashkv")),
+            both("ctl defrag --cluster"),
+            Step("ctl doctor -w json", status=-1),
+            Step("ctl top --once -w json"),
+            Step("ctl migrate check -w json", status=-1),
+            Step("ctl move-leader BEFORE --endpoints=LEADER"),
+            Step("ctl member add added --learner --peer-urls PEER"),
+            prepare("learner"),
+            Step("ctl member update BEFORE --peer-urls PEER"),
+            Step("ctl member promote BEFORE", status=1),  # refused, because it has not started
+            Step("ctl member remove BEFORE"),
+        ],
+        is_cluster=True,
+    ),
+    Scene("clients", {SMALL: 10}, [Step("ctl clients")], has_clients=True),
+    Scene(
+        "alarms",
+        {SMALL: 20},
+        [prepare("alarms"), both("ctl alarm list"), Step("ctl alarm disarm")],
+    ),
+    Scene(
+        "certificates",
+        {SMALL: 20},
+        [
+            Step("util certs init"),
+            Step("util certs node wide --hosts=host-{n}.example"),
+            Step("util certs client user"),
+            prepare("certificates"),
+            Step("util certs show"),
+            Step("util certs check"),
+            Step("util certs renew wide"),
+            Step("util certs renew user-{n}"),
+        ],
+    ),
+    Scene(
+        "machines",
+        {SMALL: 3},
+        [
+            Step("util cluster init prod old-{n}=127.0.1.1{n}"),
+            Step("util cluster add new-{n}=127.0.2.1{n}", directory="prod"),
         ],
     ),
     Scene(
@@ -213,7 +297,10 @@ SCENES = [
     recipe("read_write_lock", 30),
     recipe("semaphore", 30),
     recipe("leadership", 30, 10),
+    recipe("terms", 30),
+    recipe("observe", 30, 10),
     recipe("run_as_leader", 30),
+    recipe("watches", 100, 10),
     recipe("barrier", 100),
     recipe("double_barrier", 30),
 ]
