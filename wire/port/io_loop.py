@@ -3,10 +3,16 @@
 One task reads from every connection that has input, in one step.  That step is a *batch*:
 
 1. Each connection is given the chunk that was read for it (`InputReceiver.receive`).
-2. Each of these connections is notified that the batch is complete (`InputReceiver.end_batch`).  So
-   requests that arrive on many connections at the same time can become one raft proposal.
-3. The output that the batch has caused on any connection is written (`flush_soon`), also on those
+2. Each of these connections serves the requests that it has found (`serve`).
+3. Each writes the responses that are ready (`respond`), so that they do not wait for a sync.
+4. Each is notified that the batch is complete (`end_batch`).  So requests that arrive on many
+   connections at the same time can become one raft proposal.
+5. The output that the batch has caused on any connection is written (`flush_soon`), also on those
    of other ports.  So a client gets its response in the step that reads a peer's acknowledgement.
+
+Each stage is done for all connections before the next one begins, because the same code then stays
+in the CPU's caches.  That saves about a quarter of the time if each connection brings one request.
+A long chunk has enough requests of its own, and goes through the first three stages at once.
 
 A second task writes the output that arises between batches.  A connection's own task runs only when
 it has to wait for something: waking it for each chunk would cost about as much as a small request.
@@ -50,9 +56,30 @@ class InputReceiver(Protocol):
         """Return False to stop the input, so that the connection's own task continues."""
         ...
 
-    def end_batch(self) -> None:
-        """Finish the work of `receive`; called even if that has returned False or raised."""
+    def serve(self) -> None:
+        """Follows each `receive` that has not raised; in a later step if the batch has no time."""
         ...
+
+    def respond(self) -> None:
+        """Called at least once after `serve` in the same step, unless a method has raised."""
+        ...
+
+    def end_batch(self) -> None:
+        """Finish the work of the other methods; called even if one of them has raised."""
+        ...
+
+
+class OneStageReceiver:
+    """The base of an `InputReceiver` that does all its work in `receive`."""
+
+    def serve(self) -> None:
+        pass
+
+    def respond(self) -> None:
+        pass
+
+    def end_batch(self) -> None:
+        pass
 
 
 class Input(Protocol):
@@ -115,10 +142,11 @@ class IOLoop:
         try:
             if (data := initial or source.ahead()) is not None:
                 subscription.read(data)
-                subscription.end_batch()
+                subscription.finish()
             if subscription.is_active:
                 await self._poller.watch(subscription)
         finally:
+            subscription.finish()  # the last batch may have had no time to serve it
             subscription.is_active = False
             if subscription.error is not None:
                 try:
@@ -129,21 +157,31 @@ class IOLoop:
 
     async def _read(self) -> None:
         while True:
-            ready = await self._poller.wait()
-            while ready := self._read_batch(ready):
+            unread = deque(await self._poller.wait())
+            unserved: list[Subscription] = []
+            while (unserved := self._handle_batch(unread, unserved)) or unread:
                 await trio.lowlevel.checkpoint()
 
-    def _read_batch(self, ready: list[Reader]) -> list[Reader]:
-        """Handle one batch; return the connections for which there was no time."""
+    def _handle_batch(self, unread: deque[Reader], batch: list[Subscription]) -> list[Subscription]:
+        """Serve `batch`, or else read a new one; return the connections that are not served yet."""
         loops: list[IOLoop] = []
         self._batch.loops = loops
-        until, batch = self._now() + BATCH_SECONDS, []
-        for subscription in ready:
-            batch.append(subscription)
-            if subscription.is_active:
-                subscription.read()
-                if self._now() > until:
+        now, unserved = self._now, []
+        until = now() + BATCH_SECONDS
+        if not batch:
+            while unread:
+                reader = unread.popleft()
+                if reader.is_active and (subscription := reader.read()):
+                    batch.append(subscription)
+                if now() > until:
                     break
+        for served, subscription in enumerate(batch, 1):
+            subscription.serve()
+            if now() > until:
+                unserved = [one for one in batch[served:] if one.is_unserved]
+                break
+        for subscription in batch:
+            subscription.respond()
         for subscription in batch:
             subscription.end_batch()
         self._batch.loops = None
@@ -151,7 +189,7 @@ class IOLoop:
             loop._flush()
             if loop._due:
                 loop._writer.unpark()
-        return ready[len(batch) :]
+        return unserved
 
     # -- Writing
 
@@ -207,14 +245,15 @@ class Subscription:
 
     __slots__ = (
         "_ahead",
-        "_is_in_batch",
         "_limit",
         "_now",
+        "_owes_end",
         "_read",
         "_receiver",
         "error",
         "is_active",
         "is_at_end",
+        "is_unserved",
         "source",
         "wake",
     )
@@ -224,25 +263,32 @@ class Subscription:
         self.wake: Callable[[], object] = lambda: None  # set by `Poller.watch`, to end its wait
         self.is_active = True
         self.is_at_end = False
+        self.is_unserved = False  # the receiver has got input, and `serve` has yet to follow
         self.error: Exception | None = None
         self._read, self._ahead = source.read, source.ahead
         self._receiver = receiver
         self._now = now
         self._limit = READ_BYTES
-        self._is_in_batch = False
+        self._owes_end = False
 
-    def read(self, data: bytes | None = None) -> None:
-        """Pass `data`, or else one chunk from the stream, to the receiver."""
+    def read(self, data: bytes | None = None) -> Subscription:
+        """Pass `data`, or else one chunk, to the receiver; return itself for the later stages."""
         size, began = 0, self._now()
         try:
             if data is None:
                 data = self._read(self._limit)
             while data:
+                if self.is_unserved:  # TLS gives a chunk in several parts
+                    self.is_unserved = False
+                    self._receiver.serve()
+                    self._receiver.respond()
                 size += len(data)
-                self._is_in_batch = True
-                if not self._receiver.receive(data):
+                self._owes_end = True
+                goes_on = self._receiver.receive(data)
+                self.is_unserved = True
+                if not goes_on:
                     self._stop()
-                    return
+                    return self
                 data = self._ahead()
         except Exception as error:
             self._stop(error)
@@ -251,7 +297,10 @@ class Subscription:
                 self.is_at_end = True
                 self._stop()
             elif size > SHORT_READ_BYTES // 2:
+                self.serve()
+                self.respond()
                 self._adapt_limit(size, self._now() - began)
+        return self
 
     def _adapt_limit(self, size: int, seconds: float) -> None:
         """Let the next chunk take about BATCH_SECONDS at most."""
@@ -260,13 +309,34 @@ class Subscription:
         elif 2 * size > self._limit and 2 * seconds <= BATCH_SECONDS:
             self._limit = min(LONG_READ_BYTES, 2 * self._limit)
 
+    def serve(self) -> None:
+        if self.is_unserved:
+            self.is_unserved = False
+            try:
+                self._receiver.serve()
+            except Exception as error:
+                self._stop(error)
+
+    def respond(self) -> None:
+        if self._owes_end and self.error is None:
+            try:
+                self._receiver.respond()
+            except Exception as error:
+                self._stop(error)
+
     def end_batch(self) -> None:
-        if self._is_in_batch:
-            self._is_in_batch = False
+        if self._owes_end:
+            self._owes_end = self.is_unserved  # `serve` will leave more to finish
             try:
                 self._receiver.end_batch()
             except Exception as error:
                 self._stop(error)
+
+    def finish(self) -> None:
+        """Go through the remaining stages outside a batch."""
+        self.serve()
+        self.respond()
+        self.end_batch()
 
     def _stop(self, error: Exception | None = None) -> None:
         self.is_active = False
@@ -293,9 +363,6 @@ class _Waiter:
         self.is_active = False
         self._unregister()
         return trio.lowlevel.Abort.SUCCEEDED
-
-    def end_batch(self) -> None:
-        pass
 
 
 Reader = Subscription | _Waiter

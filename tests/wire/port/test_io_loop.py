@@ -8,15 +8,18 @@ import sys
 import weakref
 from collections import Counter
 from contextlib import ExitStack, asynccontextmanager
+from functools import partial
+from itertools import groupby, pairwise
 
 import pytest
 import trio
 import trio.testing
 
 from trioetcd.wire.port import io_loop
-from trioetcd.wire.port.io_loop import BATCH_CONNECTIONS, IOLoop
+from trioetcd.wire.port.io_loop import BATCH_CONNECTIONS, BATCH_SECONDS, IOLoop, OneStageReceiver
 
 POLLERS = ["StreamPoller", "EpollPoller"] if sys.platform == "linux" else ["StreamPoller"]
+STAGES = ["receive", "serve", "respond", "end_batch"]
 
 
 @pytest.fixture(params=POLLERS)
@@ -24,7 +27,7 @@ async def loop(request) -> IOLoop:
     return IOLoop(getattr(io_loop, request.param)())
 
 
-class Recorder:
+class Recorder(OneStageReceiver):
     """One connection: records what the loop does with it; some chunks are commands."""
 
     def __init__(self, loop: IOLoop, events: list, ours: socket.socket, theirs: socket.socket):
@@ -121,6 +124,90 @@ async def test_input_of_several_connections_is_one_batch_and_its_output_follows(
         await send(recorders, b"output", b"b", b"c")
         assert events == [*["receive"] * 3, *["end"] * 3, "flush"]
         assert [one.received for one in recorders] == [b"output", b"b", b"c"]
+
+
+def record_stages(recorders: list[Recorder], serving=lambda recorder: None) -> list:
+    """Return a list that gets each stage, with its connection's number."""
+    stages = []
+
+    def run(stage: str, number: int, *data: bytes) -> bool:
+        stages.append((stage, number))
+        if stage == "serve":
+            serving(recorders[number])
+        return True
+
+    for number, recorder in enumerate(recorders):
+        for stage in STAGES:
+            setattr(recorder, stage, partial(run, stage, number))
+    return stages
+
+
+async def test_each_stage_is_done_for_all_connections_before_the_next(loop, autojump_clock):
+    async with connected(loop, 3) as (recorders, _):
+        stages = record_stages(recorders)
+        await send(recorders, b"a", b"b", b"c")
+        assert [stage for stage, _ in stages] == [stage for stage in STAGES for _ in range(3)]
+
+
+async def test_a_long_chunk_has_its_responses_before_the_next_one_is_read(loop, autojump_clock):
+    async with connected(loop, 2) as (recorders, _):
+        stages = record_stages(recorders)
+        await send(recorders, *[bytes(io_loop.SHORT_READ_BYTES)] * 2)
+        assert [stage for stage, _ in stages[:6]] == STAGES[:3] * 2
+
+
+async def test_other_tasks_run_between_connections_that_are_slow_to_serve(loop, autojump_clock):
+    async with connected(loop, 20) as (recorders, _):
+        stages = record_stages(recorders, lambda _: autojump_clock.jump(0.6 * BATCH_SECONDS))
+        for recorder in recorders:
+            recorder.theirs.send(b"x")
+        served = [0]
+        while served[-1] < len(recorders):
+            await trio.lowlevel.checkpoint()
+            served.append(sum(stage == "serve" for stage, _ in stages))
+        # A step serves two.  A pass runs its tasks in any order, so this task may miss one step.
+        assert max(after - before for before, after in pairwise(served)) in (2, 4)
+        for number in range(len(recorders)):
+            own = [stage for stage, connection in stages if connection == number]
+            assert own.count("receive") == own.count("serve") == 1
+            assert own[-3:] == STAGES[1:]
+
+
+@pytest.mark.parametrize("ending", ["cancelled", "closed"])
+async def test_input_that_waits_for_its_turn_is_served_before_feed_returns(
+    loop, ending, autojump_clock
+):
+    def serving(recorder: Recorder) -> None:
+        assert recorder.result is None
+        assert not recorder.scope.cancelled_caught
+        autojump_clock.jump(2 * BATCH_SECONDS)
+        if ending == "cancelled":
+            for one in recorders:
+                one.scope.cancel()
+
+    async with connected(loop, 6) as (recorders, _):
+        stages = record_stages(recorders, serving)
+        for recorder in recorders:
+            recorder.theirs.send(b"x")
+            if ending == "closed":
+                recorder.theirs.shutdown(socket.SHUT_WR)
+        await trio.testing.wait_all_tasks_blocked()
+        for number, recorder in enumerate(recorders):
+            assert recorder.scope.cancelled_caught or recorder.result == "closed"
+            own = [stage for stage, connection in stages if connection == number]
+            assert [stage for stage, _ in groupby(own)][-3:] == STAGES[1:]
+
+
+@pytest.mark.parametrize("stage", ["serve", "respond"])
+async def test_an_error_in_a_later_stage_concerns_only_its_connection(loop, stage, autojump_clock):
+    def fail() -> None:
+        raise ValueError(stage)
+
+    async with connected(loop, 3) as (recorders, events):
+        setattr(recorders[1], stage, fail)
+        await send(recorders, b"a", b"b", b"c")
+        assert [one.result for one in recorders] == [None, stage, None]
+        assert events.count("end") == 3
 
 
 async def test_a_batch_has_a_limited_number_of_connections(loop, autojump_clock):

@@ -16,7 +16,7 @@ import trio.testing
 from tests.wire.ca_files import Authority
 from trioetcd.wire.net.memory_network import MemoryStream, memory_stream_pair
 from trioetcd.wire.net.streams import receiver_of, sender_of
-from trioetcd.wire.port.io_loop import READ_BYTES, IOLoop, poller_for
+from trioetcd.wire.port.io_loop import READ_BYTES, IOLoop, OneStageReceiver, poller_for
 from trioetcd.wire.support.log import NullLog
 from trioetcd.wire.tls.errors import handshake_words
 from trioetcd.wire.tls.factory import ClientTLS, ServerTLS, TLSSettings
@@ -149,20 +149,17 @@ async def test_a_ports_reader_reads_all_data_that_arrived_with_the_closing_alert
     client, server = makers.ends(near, far)
     loop, heard = IOLoop(poller_for([])), bytearray()
 
-    class InputReceiver:
+    class Collector(OneStageReceiver):
         def receive(self, data: bytes) -> bool:
             heard.extend(data)
             return True
-
-        def end_batch(self) -> None:
-            pass
 
     async with trio.open_nursery() as nursery:
         await nursery.start(loop.run)
         await both(client.do_handshake, server.do_handshake)
         await client.send_all(bytes(READ_BYTES + 10_000))
         await client.send_eof()
-        assert not await loop.feed(loop.attach(server), InputReceiver())
+        assert not await loop.feed(loop.attach(server), Collector())
         nursery.cancel_scope.cancel()
     assert len(heard) == READ_BYTES + 10_000
     near.socket.close()

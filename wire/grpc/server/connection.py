@@ -1,7 +1,8 @@
 """One HTTP/2 connection of a gRPC server.
 
-- Input: the port's I/O loop passes each chunk to `Connection.receive`, which feeds `ServerProtocol`
-  and submits complete calls to their handlers.  Reading never pauses; see `backlog.py`.
+- Input: the port's I/O loop passes each chunk to `Connection.receive`, which feeds
+  `ServerProtocol`.  `serve` submits the complete calls to their handlers.  Reading never pauses;
+  see `backlog.py`.
 - Output: `Connection.flush` writes all of it, without waiting.  If the socket does not accept
   everything, a task sends the remainder and flushes again.
 - One of the port's timers expires overdue calls, pings a silent peer, reports a backlog, and starts
@@ -34,7 +35,7 @@ from trioetcd.wire.http2.frames import ConnectionFault
 from trioetcd.wire.http2.limits import KeepAlive, Limits, PingMonitor
 from trioetcd.wire.net.network import Peer, send_eof_now
 from trioetcd.wire.net.streams import LINGER_BYTES, LINGER_SECONDS, Sender, has_input, sender_of
-from trioetcd.wire.port.io_loop import Input
+from trioetcd.wire.port.io_loop import Input, OneStageReceiver
 from trioetcd.wire.port.lifecycle import ConnectionLifecycle, close
 from trioetcd.wire.support.log import Log
 from trioetcd.wire.support.timing import long_steps
@@ -205,9 +206,43 @@ class Connection:
         """Handle one chunk; see `InputReceiver.receive`."""
         self.backlog.received += len(data)
         self._protocol.receive(data)
-        while self._step():
-            pass
+        while self._parse():
+            self.serve()
+            self.flush()
         return True
+
+    def _parse(self) -> bool:
+        """Find up to `Limits.calls_in_batch` calls; True if there is more input."""
+        protocol, now = self._protocol, self._now()
+        self._pings.note_input(now)
+        if now >= self._refilled_at + REFILL_SECONDS:
+            protocol.refill_share(min(1.0, REFILL_SHARE * (now - self._refilled_at)))
+            self._refilled_at = now
+        self._streams.is_idle = False  # a flush follows `serve`
+        more = protocol.step(now)
+        self._steps.ended("calls", now)
+        return more
+
+    def serve(self) -> None:
+        """Submit the calls that `_parse` has found, and handle the pings."""
+        protocol, streams = self._protocol, self._streams
+        now, bandwidth = self._now(), protocol.bandwidth_pings
+        streams.is_idle = False
+        if streams.ready:
+            self._submit()
+        if protocol.pings:
+            count, protocol.pings = protocol.pings, 0
+            self._pings.check_client_pings(count, now, has_streams=protocol.open_streams > 0)
+            self._acknowledge_bandwidth_pings(now)
+        elif bandwidth.unanswered and (now >= bandwidth.next_answer or streams.send_queue.size):
+            self._acknowledge_bandwidth_pings(now)
+        streams.is_idle = self._owes_flush = True
+        self._steps.ended("calls", now)
+
+    def respond(self) -> None:
+        """Without a response, other output waits for one, so that one write carries both."""
+        if self._streams.answers:
+            self.flush()
 
     def end_batch(self) -> None:
         flushes = self._streams.flushes
@@ -220,31 +255,6 @@ class Connection:
             self._steps.ended("calls", began)
         if self._owes_flush and self._streams.is_idle:  # else a flush is due
             self.flush()
-
-    def _step(self) -> bool:
-        """Submit up to `Limits.calls_in_batch` calls; True if there is more input."""
-        protocol, streams = self._protocol, self._streams
-        now, bandwidth = self._now(), protocol.bandwidth_pings
-        self._pings.note_input(now)
-        if now >= self._refilled_at + REFILL_SECONDS:
-            protocol.refill_share(min(1.0, REFILL_SHARE * (now - self._refilled_at)))
-            self._refilled_at = now
-        streams.is_idle = False  # a flush follows
-        more = protocol.step(now)
-        if streams.ready:
-            self._submit()
-        if protocol.pings:
-            count, protocol.pings = protocol.pings, 0
-            self._pings.check_client_pings(count, now, has_streams=protocol.open_streams > 0)
-            self._acknowledge_bandwidth_pings(now)
-        elif bandwidth.unanswered and (now >= bandwidth.next_answer or streams.send_queue.size):
-            self._acknowledge_bandwidth_pings(now)
-        if more or streams.answers:
-            self.flush()
-        else:  # responses may follow in `end_batch`, and one write can carry everything
-            streams.is_idle = self._owes_flush = True
-        self._steps.ended("calls", now)
-        return more
 
     def _submit(self) -> None:
         streams = self._streams
@@ -442,8 +452,8 @@ class Connection:
             self._wake_by(pings.deadline)
 
 
-class _Discard:
-    """An `InputReceiver` that drops up to LINGER_BYTES until the peer has read our GOAWAY."""
+class _Discard(OneStageReceiver):
+    """Drops up to LINGER_BYTES until the peer has read our GOAWAY."""
 
     def __init__(self) -> None:
         self._left = LINGER_BYTES
@@ -451,9 +461,6 @@ class _Discard:
     def receive(self, data: bytes) -> bool:
         self._left -= len(data)
         return self._left > 0
-
-    def end_batch(self) -> None:
-        pass
 
 
 async def _raise(error: Exception) -> None:

@@ -32,7 +32,7 @@ from trioetcd.wire.http2.frames import (
 from trioetcd.wire.http2.limits import Limits
 from trioetcd.wire.net.network import Peer
 from trioetcd.wire.net.streams import end_and_drain, sender_of
-from trioetcd.wire.port.io_loop import Input
+from trioetcd.wire.port.io_loop import Input, OneStageReceiver
 from trioetcd.wire.port.lifecycle import ConnectionLifecycle
 
 MAX_PREFACE_BYTES = 512  # Go's clients send 50, browsers 100
@@ -130,7 +130,7 @@ class _Wait(Enum):
     DRAINED = auto()
 
 
-class IdleConnection:
+class IdleConnection(OneStageReceiver):
     """One connection until its client's first call; an `InputReceiver` of the I/O loop."""
 
     def __init__(
@@ -220,6 +220,3 @@ class IdleConnection:
         """Lift the deadline for the preface if that is complete, and our response is sent."""
         if self._scope is not None and self._is_open and not self._unsent:
             self._scope.deadline = self._received_at + self._interval
-
-    def end_batch(self) -> None:
-        pass
