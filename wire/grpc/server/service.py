@@ -84,7 +84,7 @@ class Responder(Protocol):
         ...
 
     def cork(self) -> None:
-        """Delay output until `uncork`: several answers follow in this step of the task."""
+        """Delay output until the first `uncork`: several answers follow in this step."""
         ...
 
     def uncork(self) -> None:

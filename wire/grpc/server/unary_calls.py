@@ -56,8 +56,8 @@ class UnaryResponses:
         pass  # its stream has closed
 
     def cork(self) -> None:
-        streams = self._streams
-        self._is_corked, streams.is_idle = streams.is_idle, False
+        if self._streams.is_idle:  # else it is corked already, or a flush is due
+            self._is_corked, self._streams.is_idle = True, False
 
     def uncork(self) -> None:
         if self._is_corked:

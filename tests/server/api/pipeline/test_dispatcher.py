@@ -129,6 +129,29 @@ async def test_a_batch_shares_one_confirmation_which_serves_no_later_call(
                 assert not any(connection.results for connection in waiting)
 
 
+async def test_a_batch_is_answered_before_its_first_connection_writes(autojump_clock):
+    events = []
+
+    class Writing(Connection):
+        def answer(self, call: UnaryCall, message: bytes) -> None:
+            events.append("answer")
+
+        def uncork(self) -> None:
+            events.append("write")
+
+    async with open_cluster(2) as cluster:
+        node = await cluster.wait_leader()
+        await fill(node)
+        for request in GET, PUT:
+            first, second = Writing(node), Writing(node)
+            for connection in first, second:
+                connection.submit(request, request)
+            node.parts.dispatcher.flush()
+            await trio.sleep(0.1)
+            assert events == 4 * ["answer"] + 2 * ["write"]
+            events.clear()
+
+
 async def test_a_confirmation_serves_no_call_that_waits_for_its_flush(monkeypatch, autojump_clock):
     async with open_leader(monkeypatch) as leader:
         for request in GET, RENEW:

@@ -498,6 +498,31 @@ async def test_calls_made_and_cancelled_in_one_chunk_are_not_handled(autojump_cl
         assert lists.read == 1
 
 
+async def test_a_connection_that_is_corked_twice_writes_its_answers(autojump_clock):
+    class Kept:
+        calls: list[UnaryCall]
+
+        def flush(self) -> None:
+            pass
+
+        def submit(self, calls: list[UnaryCall]) -> None:
+            self.calls = calls
+
+    server, kept = EchoServer(), Kept()
+    server.registry.batch(kept, "/test.Kept/Get")
+    async with attacked(server) as peer:
+        await peer.hello()
+        await peer.send(call(1, path="/test.Kept/Get"), call(3, path="/test.Kept/Get"))
+        await trio.sleep(0.1)
+        for one in kept.calls:
+            one.connection.cork()
+        for one in kept.calls:
+            one.reply(b"")
+            one.connection.uncork()
+        with trio.fail_after(0.1):
+            assert [(await peer.response(n)).status for n in (1, 3)] == [Status.OK] * 2
+
+
 async def test_sending_on_a_stream_that_was_reset_does_nothing(autojump_clock):
     """Whoever sends need not have heard of it: the watch hub, between two of its steps."""
 

@@ -32,7 +32,7 @@ from trioetcd.server.api.observe.slow_requests import SlowRequestLog
 from trioetcd.server.api.pipeline.admission import Gate, StorageQuota
 from trioetcd.server.api.pipeline.clients import READ_SECONDS, Client
 from trioetcd.server.api.pipeline.permissions import RULES, NotYetApplied, Permissions, Rule
-from trioetcd.server.api.pipeline.proposals import PendingProposals, Proposals, refuse_all
+from trioetcd.server.api.pipeline.proposals import PendingProposals, Proposals, cork_all, refuse_all
 from trioetcd.server.api.pipeline.reads import Reads
 from trioetcd.server.api.pipeline.response_sizes import returns
 from trioetcd.server.api.pipeline.write_costs import BYTES_PER_COST
@@ -216,9 +216,10 @@ class ProposalsDispatcher:
         handlers, is_open = self._handlers, False
         for call in calls:
             try:
-                # The gate checks a stream as a whole.
-                if not (is_open or call.method.kind != "unary" or (is_open := self._gate.is_open)):
-                    self._gate.check(call)
+                if not is_open and call.method.kind == "unary":  # a stream is checked as a whole
+                    is_open = self._gate.is_open
+                    if not is_open:
+                        self._gate.check(call)
                 (call.next_step or handlers[call.method.path])(call, batch)
             except (EtcdError, NotYetApplied, DatabaseDamaged) as error:
                 self._failed(call, error)
@@ -381,11 +382,11 @@ class ProposalsDispatcher:
         def answer(_: None) -> None:
             waited = end_wait()
             self._times.responding = ReadIndexWait(waited)
-            outer = self._limit_reads()
+            outer, connections = self._limit_reads(), cork_all(calls)
             try:
-                for connection, own in groupby(calls, _connection_of):
-                    connection.cork()
+                for _connection, own in groupby(calls, _connection_of):
                     self.submit(list(own), waited, is_resumed=True)
+                for connection in connections:
                     connection.uncork()
             finally:
                 self._reads_until, self._times.responding = outer, None

@@ -9,7 +9,7 @@ Source: etcd server/etcdserver/v3_server.go (processInternalRaftRequestOnce).
 from __future__ import annotations
 
 import math
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Iterable, Sequence
 from functools import partial
 from itertools import chain
 
@@ -29,7 +29,7 @@ from trioetcd.server.api.observe.slow_requests import SlowRequestLog
 from trioetcd.server.api.pipeline.clients import Client
 from trioetcd.server.api.pipeline.permissions import Permissions
 from trioetcd.wire.errors import EtcdError, RequestTimeout, RequestTooLarge, Stopped
-from trioetcd.wire.grpc.server.service import Context, UnaryCall
+from trioetcd.wire.grpc.server.service import Context, Responder, UnaryCall
 
 DEFAULT_MAX_REQUEST_BYTES = 1_572_864
 REQUEST_OVERHEAD_BYTES = 512 * 1024  # that gRPC accepts above the request limit
@@ -217,15 +217,11 @@ class PendingProposals:
         calls = self._close(timing, self._apply_times.latest_mean)
         if not calls:
             return  # `give_up` has refused them
-        connection, header = calls[0].connection, self._header
+        header = self._header
         self.applied_at = self._now()
         self._times.responding = timing
-        connection.cork()
+        connections = cork_all(calls)
         for call, answer in zip(calls, results, strict=True):
-            if call.connection is not connection:
-                connection.uncork()
-                connection = call.connection
-                connection.cork()
             if isinstance(answer, EtcdError):
                 call.refuse(answer)
             elif not answer[1]:
@@ -234,7 +230,8 @@ class PendingProposals:
                 call.reply(header(answer[0]) + answer[1])
             else:
                 call.reply_in_pieces((header(answer[0]), answer[1]))
-        connection.uncork()
+        for connection in connections:
+            connection.uncork()
         self._times.responding = None
         self._record(calls, results, timing)
 
@@ -281,6 +278,17 @@ class PendingProposals:
         """Refuse all open proposals, because this member will not learn their results."""
         while self._open:
             refuse_all(self._close(next(iter(self._open))), Stopped())
+
+
+def cork_all(calls: list[UnaryCall]) -> Iterable[Responder]:
+    """Cork the calls' connections, and return them.
+
+    Answering all calls before the first write is faster, like the stages in `io_loop.py`.
+    """
+    connections = {call.connection: None for call in calls}
+    for connection in connections:
+        connection.cork()
+    return connections
 
 
 def refuse_all(calls: list[UnaryCall], error: BaseException) -> None:
