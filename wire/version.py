@@ -6,7 +6,7 @@ dots.  The flag `--reported-version` overrides it.
 
 from __future__ import annotations
 
-RELEASE = "0.11.0"  # as in pyproject.toml; reading the package's metadata would slow every startup
+RELEASE = "0.12.0"  # as in pyproject.toml; reading the package's metadata would slow every startup
 ETCD_VERSION = "3.6.0"
 # Of snapshots, whichever release is reported: etcd refuses a storage version above its own, and 3.7
 # has the same schema (etcd server/storage/schema/schema.go).
