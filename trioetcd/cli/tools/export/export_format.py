@@ -118,7 +118,7 @@ def _numbered(lines: Iterator[bytes]) -> Iterator[tuple[int, bytes]]:
 
 
 def _parse(line: bytes, number: int) -> dict[str, Any]:
-    if len(line) > MAX_TOKENS and not _TOKENS.fullmatch(line):
+    if len(line) > MAX_TOKENS and _has_too_many_tokens(line):
         raise InvalidLine(f"line {number}: not a line that `trioetcd ctl export` has written")
     try:
         row = json.loads(line)
@@ -127,6 +127,11 @@ def _parse(line: bytes, number: int) -> dict[str, Any]:
     if not isinstance(row, dict):
         raise InvalidLine(f"line {number}: not a JSON object")
     return row
+
+
+def _has_too_many_tokens(line: bytes) -> bool:
+    """Counting the separators is much faster than the pattern, and suffices for most values."""
+    return sum(map(line.count, b",[{")) > MAX_TOKENS and not _TOKENS.fullmatch(line)
 
 
 def _head(row: dict[str, Any], number: int) -> FileHeader:
