@@ -79,3 +79,21 @@ def test_a_sole_worker_keeps_the_order_through_an_outage(way, seed):
 
     simulate(program, seed=seed)
     assert done == list("abcd")
+
+
+@pytest.mark.parametrize("between", [1, 30])
+async def test_a_late_put_lets_no_item_of_go_overtake_the_items_behind_it(client, between):
+    queue = client.queue("jobs")
+    await client.put(f"jobs/{2 * 10**18}", "first")
+    late = await queue.prepare_put("late")
+    await queue.put_many(["ours"] * between)
+    await client.put(f"jobs/{10**18}", "last")
+    await client.txn(then=[late])
+    taken = [await queue.get() for _ in range(between + 3)]
+    assert taken == [b"first", b"late", *[b"ours"] * between, b"last"]
+
+
+async def test_imported_items_precede_later_ones_although_their_keys_are_ahead(client):
+    await client.put(f"jobs/~seq-{10**9:016x}-{0:016}-{0:08}", "imported")
+    await client.put(f"jobs/{10**18}", "later")
+    assert [await client.queue("jobs").get() for _ in range(2)] == [b"imported", b"later"]

@@ -42,6 +42,7 @@ MAX_FIELD = 1e15  # above any number or time in a record that a worker has writt
 MALFORMED = KeyError, OverflowError, RecursionError, TypeError, ValueError
 _RETRY = re.compile(rb"~retry-\d{5}-(\d{1,20})-(\d{1,20})-(.*)", re.DOTALL)
 _PRIORITY = re.compile(rb"(\d{5})/")
+_SEQUENCED = re.compile(rb"~seq-([0-9a-f]{16})")
 _STAMP = re.compile(rb"-(?P<time>\d{16})-[0-9a-f]{8}(?:-(?P<digest>[0-9a-f]{32}))?(?:/\d+)?\Z")
 _ANY_STAMP = rb"\d{16,}-[0-9a-f]{8}(?:-[0-9a-f]{32})?"
 _ANY_PRIORITY = rb"(?:[0-5]\d{4}|6[0-4]\d{3}|65[0-4]\d\d|655[0-2]\d|6553[0-5])"  # up to LOWEST
@@ -199,7 +200,11 @@ class QueueKeys:
             name, attempts, due = retry[3], int(retry[2]), int(retry[1]) / MILLISECONDS
         found = _PRIORITY.match(name) if self.has_priorities else None
         priority, revision = int(found[1]) if found else 0, kv.mod_revision
-        return Item(kv.key, revision, self.items + name, priority, revision, attempts, due)
+        # A late put must not hold up the keys behind it while other forms of item pass them.  So
+        # its place is the revision in its key, unless it was imported and that is in the future.
+        began = _SEQUENCED.match(kv.key, len(self.items))
+        place = min(revision, int(began[1], 16)) if began else revision
+        return Item(kv.key, revision, self.items + name, priority, place, attempts, due)
 
     def original_key(self, item_key: bytes) -> bytes:
         """The key that an item has while it is not delayed."""
