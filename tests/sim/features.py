@@ -138,10 +138,10 @@ class SmallBuffers(_ForAllCalls):
                 await trio.sleep(self._rng.uniform(0, 2 * self.PROGRESS_SECONDS))
             await unblock(sink)
 
-        def offer_or_block(*arguments: Any) -> bool:
+        def offer_or_block(sink: watch.StreamSink, *arguments: Any) -> bool:
             is_full = self._rng.random() < 0.15
-            with patch.object(watch, "UNSENT_BYTES", 0) if is_full else nullcontext():
-                return offer(*arguments)
+            with patch.object(sink, "_limit", 0) if is_full else nullcontext():
+                return offer(sink, *arguments)
 
         self._patch(components, "Config", partial(components.Config, max_message_entries=1))
         self._patch(progress, "REPEATED_PROBE_BYTES", -1)
