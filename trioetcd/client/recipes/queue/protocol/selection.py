@@ -148,7 +148,8 @@ class Selection:
         """
         ready: list[list[Item]] = []
         failed, later = [], []
-        for run in heads.plain, heads.sequenced, heads.delayed:
+        # A sequenced item was put after the revision of its place, so it loses a tie.
+        for run in heads.plain, heads.delayed, heads.sequenced:
             ready.append([])
             for kv in run:
                 if kv.key in view.held or kv.key in view.unclaimable:
