@@ -136,3 +136,33 @@ def test_a_stalled_member_does_not_end_the_work_of_another(monkeypatch):
         assert "compacted" in await operator.ctl("compaction 2 --physical")
 
     operate(play, heartbeat_interval=1.0, election_timeout=5.0)
+
+
+@pytest.mark.parametrize("first", ["hung", "stopped"])
+def test_du_judges_only_the_member_that_sends_its_snapshot(first, monkeypatch):
+    async def nothing(*_):
+        return None
+
+    async def look(watchdog, endpoint):
+        """As without metrics, a healthy member may have the call."""
+        is_first = endpoint == watchdog._session.endpoints[0]
+        return (inf, False) if is_first else (0.0, True)
+
+    async def send_late(*arguments):
+        await trio.sleep(next(waits))
+        await send(*arguments)
+
+    async def play(operator: Operator) -> None:
+        if first == "stopped":
+            await operator.stop("m1")
+        operator.use("m1", "m2", "m3")
+        with trio.fail_after(2 * WORK_SECONDS):
+            found = json.loads(await operator.ctl("du -w json"))
+        assert (STALLED in (found.get("history_unknown") or "")) == (first == "hung")
+
+    send, waits = snapshot._send, chain([inf if first == "hung" else WORK_SECONDS], repeat(0))
+    monkeypatch.setattr(snapshot, "_send", send_late)
+    monkeypatch.setattr(measure._Meter, "from_index", nothing)
+    monkeypatch.setattr(measure._Meter, "_from_watch", nothing)
+    monkeypatch.setattr(Watchdog, "_look", look)
+    operate(play, heartbeat_interval=1.0, election_timeout=5.0)

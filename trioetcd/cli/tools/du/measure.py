@@ -25,7 +25,7 @@ from trioetcd.actors.bolt.reader import BoltCorrupt
 from trioetcd.actors.bolt.snapshot_file import open_database
 from trioetcd.actors.mvcc.usage import DatabaseFile, KeyUsage, Tally
 from trioetcd.actors.wal.disk import RealDisk
-from trioetcd.cli.ctl.endpoints import reason_of
+from trioetcd.cli.ctl.endpoints import reason_of, status_of
 from trioetcd.cli.ctl.key_history import KeyHistory
 from trioetcd.cli.ctl.member_http import UserPages, unreachable_reason
 from trioetcd.cli.ctl.replay import Replay
@@ -166,16 +166,27 @@ class _Meter:
 
     async def _download(self, file: IO[bytes]) -> None:
         space = RealDisk().space(gettempdir())
+        endpoint = await self._responding_endpoint()  # the watchdog has to know the member
+        snapshot = self.client.maintenance.snapshot(self.session.access.url(endpoint))
         async with AsyncExitStack() as stack:
             # The first chunk can take long: the member may have other snapshots to send first.
             with self.session.own_limit():
-                async with unless_stalled(self.session, self.session.endpoints):
-                    chunks = await stack.enter_async_context(self.client.maintenance.snapshot())
+                async with unless_stalled(self.session, [endpoint]):
+                    chunks = await stack.enter_async_context(snapshot)
             async for chunk in self.session.each(chunks):
                 if space and space.free < 2 * chunks.total_bytes + SPARE_BYTES:
                     raise _NoSnapshot("TMPDIR has too little free space for a snapshot")
                 file.write(chunk)
                 self.progress("bytes", chunks.received_bytes, 2 * chunks.total_bytes)
+
+    async def _responding_endpoint(self) -> str:
+        """The first endpoint that responds; the last one is not tried."""
+        *others, last = self.session.endpoints
+        for endpoint in others:
+            with suppress(CommandFailed, EtcdError):
+                await status_of(self.session, endpoint)
+                return endpoint
+        return last
 
     async def _from_watch(self, database: DatabaseFile | None) -> bool:
         """List the keys at the compacted revision, and replay the rest; False if that is long."""
