@@ -63,6 +63,38 @@ async def test_behind_a_balancer_the_member_with_the_call_counts(
     assert (done.status != 0) == (STALLED in done.err) == is_hung, done
 
 
+@pytest.mark.parametrize("is_hung", [True, False])
+@pytest.mark.parametrize("line", ["snapshot save file", "du -w json"])
+async def test_behind_a_balancer_the_member_with_the_snapshot_counts(
+    line, is_hung, tmp_path, monkeypatch, autojump_clock
+):
+    async def nothing(*_):
+        return None
+
+    async def look(watchdog, endpoint):
+        """Every third look reaches the real member, whose metrics have to show the call."""
+        if next(members) == "ours":
+            return await real_look(watchdog, endpoint)
+        return 0.0, False
+
+    async def send_late(*arguments):
+        await trio.sleep(next(waits))
+        await send(*arguments)
+
+    members, real_look = cycle(["ours", "second", "third"]), Watchdog._look
+    send, waits = snapshot._send, chain([WORK_SECONDS], repeat(0))
+    monkeypatch.chdir(tmp_path)
+    monkeypatch.setattr(snapshot, "_send", send_late)
+    monkeypatch.setattr(measure._Meter, "from_index", nothing)
+    monkeypatch.setattr(measure._Meter, "_from_watch", nothing)
+    monkeypatch.setattr(Watchdog, "_look", look)
+    monkeypatch.setattr(storage, "disk_stalls", lambda _: gauge(DISK_STALL, "", 1000 * is_hung))
+    async with open_terminal() as terminal:
+        await say(terminal, "put", "a", "1")
+        done = await terminal.run(*line.split())
+    assert (STALLED in done.err + done.out) == is_hung, done
+
+
 async def test_a_defragmentation_may_block_the_member_as_in_etcd(monkeypatch, autojump_clock):
     async def block() -> None:
         await trio.sleep(1)

@@ -37,7 +37,7 @@ def disk_stall(metrics: Samples | None) -> float | None:
 
 @asynccontextmanager
 async def unless_stalled(
-    session: Session, endpoints: Sequence[str], method: str = ""
+    session: Session, endpoints: Sequence[str], method: str
 ) -> AsyncIterator[Watchdog]:
     """Watch the block's call of a gRPC method, such as `Compact`, at one of these endpoints.
 
@@ -93,7 +93,7 @@ class Watchdog:
 
         A load balancer may show any member, so a healthy one without the call is asked again.
         """
-        for _ in range(BALANCER_TRIES if self._method else 1):
+        for _ in range(BALANCER_TRIES):
             looks = (await ask_all(self._endpoints, self._look)).values()
             working = [seconds for seconds, may_have_call in looks if may_have_call]
             stall = min(working or [seconds for seconds, _ in looks])

@@ -63,7 +63,7 @@ async def save(invocation: Invocation) -> None:
 
     try:
         with ProgressBar(session.console, 0, show=show_size) as bar, limit:
-            async with unless_stalled(session, session.endpoints) as watchdog:
+            async with unless_stalled(session, session.endpoints, "Snapshot") as watchdog:
                 version = (await client.maintenance.save_snapshot(path, progress=report)).version
     except (EtcdError, CommandFailed) as error:
         raise CommandFailed(reason_of(error), Exit.INTERRUPTED) from error

@@ -171,7 +171,7 @@ class _Meter:
         async with AsyncExitStack() as stack:
             # The first chunk can take long: the member may have other snapshots to send first.
             with self.session.own_limit():
-                async with unless_stalled(self.session, [endpoint]):
+                async with unless_stalled(self.session, [endpoint], "Snapshot"):
                     chunks = await stack.enter_async_context(snapshot)
             async for chunk in self.session.each(chunks):
                 if space and space.free < 2 * chunks.total_bytes + SPARE_BYTES:
