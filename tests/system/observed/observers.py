@@ -62,6 +62,9 @@ async def doctor(site: Site) -> list[Complaint]:
 async def web_page(site: Site) -> AsyncIterator[Observer]:
     async def page() -> list[Complaint]:
         overview = await browser.read("overview")
+        if overview["health"] == "unknown":  # its next look is late, so it must not say "good"
+            assert overview["is_outdated"]
+            return [Complaint("the overview is outdated")]
         assert (overview["health"] != "good") == _is_grave(overview["findings"])
         return _complaints(site, overview["findings"])
 
