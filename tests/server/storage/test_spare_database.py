@@ -67,6 +67,7 @@ async def write_with_snapshots(data_dir: Path, value: str) -> None:
     """Keep the whole log, however much is written before the snapshots are saved."""
     settings = NodeSettings(data_dir=data_dir, retention=Retention(snapshot_count=2, max_wals=0))
     async with open_node(settings) as node, node.client() as client:
+        await client.put("key", value)
         while node.parts.snapshotter.last_index < 10:
             await client.put("key", value)
 
@@ -104,7 +105,7 @@ async def test_a_spare_is_used_if_the_replay_cannot_succeed(
 ):
     data_dir = tmp_path / "data"
     await write_with_snapshots(data_dir, "early" * 2000)
-    await write(data_dir, "new")
+    await write_with_snapshots(data_dir, "new")
     shell(DROPPED_LINKS["empty"], snap_of(data_dir))
     if obstacle == "no room":
         monkeypatch.setattr(rebuild, "second_database_room", lambda _: 0)
