@@ -19,7 +19,7 @@ from trioetcd.actors.raft.types import Entry, EntryType
 from trioetcd.server.config.node_settings import NodeSettings
 from trioetcd.server.node.ports import PeerTLS
 from trioetcd.server.node.publication import LEADERLESS_SECONDS
-from trioetcd.server.node.seams import real_databases, real_seams
+from trioetcd.server.node.seams import NodeSeams, real_databases, real_seams
 from trioetcd.server.startup.start import StartupHooks, start_node
 from trioetcd.testing.disk import SimulatedDisk
 from trioetcd.wire.net.memory_network import MemoryNetwork
@@ -116,7 +116,7 @@ async def test_a_member_without_a_leader_says_why_its_peers_refuse_it(autojump_c
             name=name, peer_urls=urls[name], initial_cluster=urls, cluster_token=name
         )
         async with (
-            real_seams(own, network.host(name), None, None, None, None) as seams,
+            real_seams(own, network.host(name), None, NodeSeams()) as seams,
             start_node(own, seams, real_databases(own), log=log, tls=PeerTLS(), hooks=hooks[name]),
         ):
             raise AssertionError("it cannot have joined")
