@@ -31,6 +31,22 @@ LONG = {
 WORK_SECONDS = 2 * STALL_SECONDS
 
 
+def delay_snapshots(monkeypatch, first_wait, later_waits=0):
+    """Let members wait before each chunk of a snapshot, and leave `du` no other way to measure."""
+
+    async def send_late(*arguments):
+        await trio.sleep(next(waits))
+        await send(*arguments)
+
+    async def nothing(*_):
+        return None
+
+    send, waits = snapshot._send, chain([first_wait], repeat(later_waits))
+    monkeypatch.setattr(snapshot, "_send", send_late)
+    monkeypatch.setattr(measure._Meter, "from_index", nothing)
+    monkeypatch.setattr(measure._Meter, "_from_watch", nothing)
+
+
 @pytest.mark.parametrize("line", LONG)
 @pytest.mark.parametrize("disk", ["unreported", "slow", "hung", "hung with own limit"])
 async def test_only_a_hung_disk_ends_long_work(line, disk, monkeypatch, autojump_clock):
@@ -68,25 +84,15 @@ async def test_behind_a_balancer_the_member_with_the_call_counts(
 async def test_behind_a_balancer_the_member_with_the_snapshot_counts(
     line, is_hung, tmp_path, monkeypatch, autojump_clock
 ):
-    async def nothing(*_):
-        return None
-
     async def look(watchdog, endpoint):
         """Every third look reaches the real member, whose metrics have to show the call."""
         if next(members) == "ours":
             return await real_look(watchdog, endpoint)
         return 0.0, False
 
-    async def send_late(*arguments):
-        await trio.sleep(next(waits))
-        await send(*arguments)
-
     members, real_look = cycle(["ours", "second", "third"]), Watchdog._look
-    send, waits = snapshot._send, chain([WORK_SECONDS], repeat(0))
     monkeypatch.chdir(tmp_path)
-    monkeypatch.setattr(snapshot, "_send", send_late)
-    monkeypatch.setattr(measure._Meter, "from_index", nothing)
-    monkeypatch.setattr(measure._Meter, "_from_watch", nothing)
+    delay_snapshots(monkeypatch, WORK_SECONDS)
     monkeypatch.setattr(Watchdog, "_look", look)
     monkeypatch.setattr(storage, "disk_stalls", lambda _: gauge(DISK_STALL, "", 1000 * is_hung))
     async with open_terminal() as terminal:
@@ -133,20 +139,7 @@ async def test_a_download_continues_while_it_advances(pause, status, monkeypatch
 async def test_du_waits_for_a_snapshot_to_begin_unless_the_member_is_stalled(
     stall, first_wait, later_waits, flags, failure, monkeypatch, autojump_clock
 ):
-    async def no_index(*_):
-        return None
-
-    async def no_watch(*_):
-        return False
-
-    async def send_late(*arguments):
-        await trio.sleep(next(waits))
-        await send(*arguments)
-
-    send, waits = snapshot._send, chain([first_wait], repeat(later_waits))
-    monkeypatch.setattr(snapshot, "_send", send_late)
-    monkeypatch.setattr(measure._Meter, "from_index", no_index)
-    monkeypatch.setattr(measure._Meter, "_from_watch", no_watch)
+    delay_snapshots(monkeypatch, first_wait, later_waits)
     monkeypatch.setattr(storage, "disk_stalls", lambda _: gauge(DISK_STALL, "", stall))
     async with open_terminal() as terminal:
         await say(terminal, "put", "a", "1")
@@ -172,17 +165,10 @@ def test_a_stalled_member_does_not_end_the_work_of_another(monkeypatch):
 
 @pytest.mark.parametrize("first", ["hung", "stopped"])
 def test_du_judges_only_the_member_that_sends_its_snapshot(first, monkeypatch):
-    async def nothing(*_):
-        return None
-
     async def look(watchdog, endpoint):
         """As without metrics, a healthy member may have the call."""
         is_first = endpoint == watchdog._session.endpoints[0]
         return (inf, False) if is_first else (0.0, True)
-
-    async def send_late(*arguments):
-        await trio.sleep(next(waits))
-        await send(*arguments)
 
     async def play(operator: Operator) -> None:
         if first == "stopped":
@@ -192,9 +178,6 @@ def test_du_judges_only_the_member_that_sends_its_snapshot(first, monkeypatch):
             found = json.loads(await operator.ctl("du -w json"))
         assert (STALLED in (found.get("history_unknown") or "")) == (first == "hung")
 
-    send, waits = snapshot._send, chain([inf if first == "hung" else WORK_SECONDS], repeat(0))
-    monkeypatch.setattr(snapshot, "_send", send_late)
-    monkeypatch.setattr(measure._Meter, "from_index", nothing)
-    monkeypatch.setattr(measure._Meter, "_from_watch", nothing)
+    delay_snapshots(monkeypatch, inf if first == "hung" else WORK_SECONDS)
     monkeypatch.setattr(Watchdog, "_look", look)
     operate(play, heartbeat_interval=1.0, election_timeout=5.0)
