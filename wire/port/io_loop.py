@@ -272,13 +272,18 @@ class Subscription:
         self._owes_end = False
 
     def read(self, data: bytes | None = None) -> Subscription:
-        """Pass `data`, or else one chunk, to the receiver; return itself for the later stages."""
+        """Pass `data`, or else one chunk, to the receiver.
+
+        Returns the subscription, which joins the batch for its later stages.  A `_Waiter` has none.
+        """
         size, began = 0, self._now()
         try:
             if data is None:
                 data = self._read(self._limit)
             while data:
-                if self.is_unserved:  # TLS gives a chunk in several parts
+                # TLS gives a chunk in several parts, and a closed socket is read twice in a batch.
+                # An error here must end the loop, so `self.serve`, which keeps errors, will not do.
+                if self.is_unserved:
                     self.is_unserved = False
                     self._receiver.serve()
                     self._receiver.respond()

@@ -240,7 +240,7 @@ class Connection:
         self._steps.ended("calls", now)
 
     def respond(self) -> None:
-        """Without a response, other output waits for one, so that one write carries both."""
+        """Write if a response is ready.  Other output waits, so that one write may carry both."""
         if self._streams.answers:
             self.flush()
 
