@@ -14,6 +14,7 @@ from tests.architecture.dependencies import PROJECT
 from tests.architecture.source import ROOT
 from tests.costs import LAST_RUN, Cost, merge, read_costs, write_costs
 from tests.machines.stages import STAGES
+from tests.platforms import windows_selection
 from tests.prerequisites import require_program
 from tests.shares import SHARE_SECONDS
 
@@ -234,6 +235,13 @@ def test_the_files_that_pytest_does_not_collect_by_itself_are_in_a_part():
     names = [path.name for path in ROOT.glob("tests/**/*_tests.py") if path.name[:5] != "test_"]
     assert names
     assert [name for name in names if name not in text] == []
+
+
+def test_the_paths_that_are_left_out_on_windows_exist():
+    files = "\n".join(path.as_posix() for path in ROOT.glob("tests/**/*.py"))
+    paths = [part for parts in windows_selection.NEEDS.values() for part in parts if "/" in part]
+    assert paths
+    assert [path for path in paths if path not in files] == []
 
 
 def test_the_sweep_has_all_parts_of_the_tests_all_soak_scripts_and_a_new_seed(repository):

@@ -25,17 +25,15 @@ NEEDS = {
     "the signals of Unix": [
         *("sigterm", "blocking/faults/test_semaphore.py", "blocking/faults/test_processes.py"),
         *("lifecycle/test_other_handlers.py", "lifecycle/test_process_pools.py"),
+        "ctl/test_lock_command.py",
         *("wherever_it_", "true_at_once_after_a_pause", "jobs_end_in_the_same_way_on_etcd"),
         *("ctrl_c_ends_the_wait", "ctrl_c_ends_a_call_that_waits", "ctrl_c_interrupts_the_wait"),
     ],
     "the source tree": [
         *(f"lifecycle/test_{name}.py" for name in ("imports", "planted", "reloaders")),
-        *(
-            "testing/test_installation.py",
-            "tools/jobs/test_metrics.py",
-            "recipes/test_durations.py",
-        ),
-        *("ctl/test_replay.py", "ctl/test_watchdog.py"),
+        *(f"ctl/test_{name}.py" for name in ("hint_limits", "partitioned_member", "replay")),
+        *("ctl/test_watchdog.py", "tools/jobs/test_metrics.py"),
+        *("testing/test_installation.py", "recipes/test_durations.py"),
     ],
     "Unix sockets": ["unix_socket", "an_error_says_what_may_help"],
     "the files or paths of Unix": [
@@ -45,7 +43,7 @@ NEEDS = {
     "a data directory": [
         *("a_cluster_on_disk", "files_of_a_member_are_in_the_home", "node_open_the_same_data"),
     ],
-    "other programs or libraries": ["uvloop", "django", "fastapi", "ctl/ui", "ctl/doctor"],
+    "other programs or libraries": ["uvloop", "django", "fastapi", "tools/ui", "tools/doctor"],
 }
 _LEFT_OUT = re.compile("|".join(re.escape(part) for parts in NEEDS.values() for part in parts))
 
