@@ -187,6 +187,22 @@ def is_root() -> bool:
     return sys.platform != "win32" and os.geteuid() == 0
 
 
+def user_id() -> int:
+    """The ID of this process's user.  Windows has no such IDs, and refuses with OSError."""
+    if sys.platform == "win32":
+        raise OSError(errno.ENOSYS, os.strerror(errno.ENOSYS))
+    else:
+        return os.getuid()
+
+
+def groups_of(user: str, own_group: int) -> list[int]:
+    """`os.getgrouplist`; Windows refuses with OSError."""
+    if sys.platform == "win32":
+        raise OSError(errno.ENOSYS, os.strerror(errno.ENOSYS))
+    else:
+        return os.getgrouplist(user, own_group)
+
+
 def change_owner(path: StrPath, user: int, group: int) -> None:
     """`os.chown`; files on Windows have no such owners."""
     if sys.platform != "win32":

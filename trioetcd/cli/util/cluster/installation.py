@@ -92,7 +92,7 @@ class Host:
                 cwd="/",
                 user=account and account.user,
                 group=account and account.group,
-                extra_groups=account and os.getgrouplist(USER, account.group),
+                extra_groups=account and os_files.groups_of(USER, account.group),
                 stdin=subprocess.DEVNULL,
                 capture_output=True,
                 text=True,

@@ -25,6 +25,7 @@ from trioetcd.server.config.node_settings import NodeSettings
 from trioetcd.server.config.server import load
 from trioetcd.server.config.sources import ConfigError
 from trioetcd.wire.net.network import Address, NetworkError, RealNetwork, look_up, parse_url
+from trioetcd.wire.support.portability import os_files
 
 BEHIND_NAT = "--behind-nat"
 
@@ -83,11 +84,11 @@ def _try_backup(node: NodeSettings) -> None:
 
 def _advice_on_owner(directory: str) -> str:
     with suppress(OSError):  # a bucket has no owner
-        owner = os.stat(directory).st_uid
-        if owner != os.getuid() and not os.access(directory, os.W_OK):
+        owner, user = os.stat(directory).st_uid, os_files.user_id()
+        if owner != user and not os.access(directory, os.W_OK):
             return (
                 f"; the directory belongs to the ID {owner}, but the user etcd would have "
-                f"{os.getuid()} here: choose an ID that suits all machines, and give it to that "
+                f"{user} here: choose an ID that suits all machines, and give it to that "
                 "user (`useradd --system --uid`, or `usermod --uid`) and to the directory"
             )
     return ""
