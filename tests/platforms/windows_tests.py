@@ -253,7 +253,8 @@ def test_the_manual_is_installed_and_goes_through_a_pager():
     page = (ROOT / "docs/operate/recovery.md").read_text(encoding="utf-8")
     assert run("manual", "recovery").decode() == page
     assert b'trioetcd manual recovery "A damaged log"' in run("manual", "damaged", "log")
-    words = ("copies", "'Two", "histories'")  # cmd.exe does not know single quotes
+    # The section has to fit on one screen, and cmd.exe does not know single quotes.
+    words = ("recovery", "'All", "voters", "are", "lost'")
     assert "This is a section of" in in_console("", "manual", *words)["screen"]
 
 
