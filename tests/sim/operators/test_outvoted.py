@@ -21,6 +21,7 @@ from tests.sim.checks.comparison import expecting_same_data
 from tests.sim.member import FaultyMember
 from tests.sim.restores import restore_member, snapshot_of
 from trioetcd.actors.backend.buckets import KEY
+from trioetcd.actors.mvcc.rows import is_tombstone
 from trioetcd.actors.snapshot.actor import Retention
 from trioetcd.client import Retry
 from trioetcd.server.node.duties.outvoted import OutvotedMark
@@ -233,6 +234,30 @@ def test_the_mark_ends_when_the_keys_agree_again():
         assert not outvoted(operator)
 
     simulate(play)
+
+
+@pytest.mark.parametrize("is_leader", [True, False])
+def test_a_damaged_deletion_at_the_compact_revision_is_repaired(is_leader: bool):
+    """No client reads that row, but the fingerprint does."""
+
+    async def play(operator: Operator) -> None:
+        await operator.ctl("put gone value")
+        await operator.ctl("del gone")
+        leader = await operator.cluster.leader()
+        member = next(one for one in operator.cluster.members if (one is leader) == is_leader)
+        revision = leader.node.parts.store.revision
+        await operator.ctl(f"compaction {revision}")
+        await member.node.parts.mvcc.wait_compacted(revision)
+        await member.node.parts.backend.flush()
+        rows = member._engine._buckets[KEY]
+        [deletion] = filter(is_tombstone, rows)
+        rows[deletion] = rows[deletion][:-1] + b"?"
+        await until(lambda: member.node.parts.repair.repairs, 60)
+        assert member.node.parts.repair.repairs == 1
+        await expect_outvoted(operator)
+        await operator.expect_value("value", member.name)
+
+    simulate(play, scrub_interval=0)
 
 
 def test_an_outvoted_member_that_is_damaged_repairs_itself():
