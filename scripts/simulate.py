@@ -120,22 +120,24 @@ def run(seed: int, scenario: AnyScenario, trace: Trace | None = None) -> Outcome
         scenario = RecipeScenario(size=len(RECIPES) // 2)  # costs as much as another seed
     elif scenario == Scenario() and (seed + 2) % OPERATORS_EVERY == 0:
         scenario = OperatorScenario()
+    if isinstance(scenario, Scenario):  # its auditor also checks the leader's comparison
+        return simulate(seed, scenario, trace)
     differences: list[Exception] = []
     with expecting_same_data(differences.append):
-        outcome = run_scenario(seed, scenario, trace)
+        outcome = run_without_auditor(seed, scenario, trace)
     if differences:
         raise differences[0]
     return outcome
 
 
-def run_scenario(seed: int, scenario: AnyScenario, trace: Trace | None) -> Outcome:
+def run_without_auditor(
+    seed: int, scenario: OperatorScenario | RecipeScenario | Bulk, trace: Trace | None
+) -> Outcome:
     if isinstance(scenario, OperatorScenario):
         return simulate_operators(seed, scenario, trace)
     if isinstance(scenario, RecipeScenario):
         return simulate_recipes(seed, scenario, trace)
-    if isinstance(scenario, Bulk):
-        return simulate_bulk(seed, scenario, trace)
-    return simulate(seed, scenario, trace)
+    return simulate_bulk(seed, scenario, trace)
 
 
 def attempt(seed: int, scenario: AnyScenario) -> Outcome | str:

@@ -54,6 +54,7 @@ class FaultyMember(Member):
         self.power_losses = 0
         self.logs_lost = 0  # how often a fault has replaced or damaged its log
         self.flipped_bits = 0
+        self.altered_as: int | None = None  # its member ID at the last call of `alter_rows`
         self._errors_at_boot = 0
         self._nodes: list[RunningNode] = []  # of all boots that have served
         super().__init__(environment, settings, rng)
@@ -179,6 +180,7 @@ class FaultyMember(Member):
     def alter_rows(self) -> None:
         """Flip the last bit of about half of its keys' rows, which leaves them parsable."""
         self._note("has altered rows")
+        self.altered_as = self.node.member_id
         self.flipped_bits += 1
         rows = self._engine._buckets[KEY]
         for key, row in list(rows.items()):

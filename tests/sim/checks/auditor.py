@@ -49,7 +49,7 @@ class Auditor:
 
         with (
             self._checking_steps(),
-            expecting_same_data(self._note),
+            expecting_same_data(self._note, self._has_altered_rows),
             patch.object(Raft, "applied", compare_and_continue),
             patch.object(Components, "__init__", build_and_compare),
         ):
@@ -90,6 +90,10 @@ class Auditor:
         except Violation as violation:
             return violation
         return self.finding or error
+
+    def _has_altered_rows(self, peer: int) -> bool:
+        altered = [one for one in self._cluster.members if one.altered_as is not None]
+        return any(one.altered_as == peer or one.is_current for one in altered)
 
     def _note(self, violation: Violation) -> None:
         """Keep the first finding, but prefer the consequence of an unsafe step to the step."""
