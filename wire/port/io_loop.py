@@ -282,7 +282,7 @@ class Subscription:
                 data = self._read(self._limit)
             while data:
                 # TLS gives a chunk in several parts, and a closed socket is read twice in a batch.
-                # An error here must end the loop, so `self.serve`, which keeps errors, will not do.
+                # The receiver is called directly, because its errors must end this loop.
                 if self.is_unserved:
                     self.is_unserved = False
                     self._receiver.serve()
