@@ -117,7 +117,9 @@ class H2Endpoint(H2Connection):
         try:
             return self.receive_data(data)
         except ProtocolError as error:
-            raise ConnectionFault(Code(error.error_code), str(error) or repr(error)) from error
+            # hyperframe 6.2 checks SETTINGS itself, and h2 drops the code of hyperframe's error.
+            code = getattr(error.__cause__, "error_code", error.error_code)
+            raise ConnectionFault(Code(code), str(error) or repr(error)) from error
 
     def restore_window(self, bypassed: int = 0) -> None:
         """Give the connection's window back in large steps, whatever the handlers have received.
