@@ -20,6 +20,7 @@ from cryptography.hazmat.primitives.serialization import (
     PublicFormat,
     load_der_public_key,
 )
+from jwt.api_jwk import PyJWK
 from jwt.api_jws import PyJWS
 from jwt.exceptions import PyJWTError
 
@@ -60,30 +61,36 @@ class JWTTokens(StatelessTokens):
         if settings.method not in METHODS:
             raise BadTokenOptions("auth: invalid auth signature method")
         self._method = settings.method
-        self._signing_key, self._checking_key = _keys(settings)
         self._ttl = settings.ttl
         self._unix_seconds = unix_seconds
         self._jws = PyJWS(algorithms=[self._method])
         self._good: dict[str, tuple[Principal, float]] = {}  # -> user, expiry in unix seconds
-        self._try_keys()
-
-    def _try_keys(self) -> None:
-        """Sign and verify once, so that an unusable key fails at the start and not at a log-in.
-
-        A key may have another curve, or be too short for the method.
-        """
-        method, key = self._method, self._signing_key
-        curve = _CURVES.get(method)
-        if curve and self._checking_key.curve.name != curve:  # PyJWT checks this only from 2.11 on
-            raise BadTokenOptions(f"auth: invalid key: {method} needs a key on the curve {curve}")
+        signing, checking = _keys(settings)
+        curve = _CURVES.get(self._method)
+        if curve and checking.curve.name != curve:  # PyJWT checks this only from 2.11 on
+            raise BadTokenOptions(
+                f"auth: invalid key: {self._method} needs a key on the curve {curve}"
+            )
         try:
-            if key is None:
-                self._jws.get_algorithm_by_name(method).prepare_key(self._checking_key)
-            else:
-                token = self._jws.encode(b"{}", key, algorithm=method)
-                self._jws.decode(token, self._checking_key, algorithms=[method])
+            self._signing_key = None if signing is None else self._as_jwk(signing)
+            self._checking_key = self._as_jwk(checking)
+            self._try_keys()
         except (PyJWTError, ValueError, TypeError) as error:
             raise BadTokenOptions(f"auth: invalid key: {error}") from error
+
+    def _as_jwk(self, key: Any) -> PyJWK:
+        """Bind a key to the method.  PyJWT 2.16 deprecates bare keys, and earlier ones lack `Key`.
+
+        `prepare_key` refuses a public key as a shared secret, with which anyone could sign.
+        """
+        algorithm = self._jws.get_algorithm_by_name(self._method)
+        return PyJWK(algorithm.to_jwk(algorithm.prepare_key(key), as_dict=True), self._method)
+
+    def _try_keys(self) -> None:
+        """Sign and verify once, so that too short a key fails at startup and not at a login."""
+        if self._signing_key is not None:
+            token = self._jws.encode(b"{}", self._signing_key, algorithm=self._method)
+            self._jws.decode(token, self._checking_key, algorithms=[self._method])
 
     def new_prefix(self) -> str:
         return ""

@@ -17,7 +17,7 @@ from cryptography.hazmat.primitives.serialization import (
 )
 from jwt.api_jws import PyJWS
 
-from tests.actors.auth.world import Clock, simple_tokens
+from tests.actors.auth.world import Clock, shared_key, simple_tokens
 from trioetcd.actors.auth import simple_tokens as simple_tokens_module
 from trioetcd.actors.auth.jwt_tokens import (
     CANNOT_SIGN,
@@ -167,7 +167,7 @@ def test_a_token_signed_with_another_key_is_invalid():
     good = tokens.assign("alice", "", 1, 1)
     head, claims, signature = good.split(".")
     forged = base64.urlsafe_b64encode(json.dumps({"username": "root"}).encode()).decode()
-    another = jwt.encode({"username": "root", "revision": 1}, SECRET, "HS256")
+    another = jwt.encode({"username": "root", "revision": 1}, shared_key(SECRET))
     # The public key taken for a secret, and no signature at all.
     none = jwt.encode({"username": "root", "revision": 1}, None, "none")
     for token in (f"{head}.{forged}.{signature}", f"{head}.{claims}.", another, none, "", "a.b.c"):
@@ -191,12 +191,12 @@ def test_a_token_signed_with_another_key_is_invalid():
 )
 def test_a_token_with_missing_claims_or_wrong_times_is_invalid(claims):
     tokens = JWTTokens(JWTSettings("HS256", private_key=SECRET), UnixClock())
-    assert tokens.identify(jwt.encode(claims, SECRET, "HS256"), 1) is None
+    assert tokens.identify(jwt.encode(claims, shared_key(SECRET)), 1) is None
 
 
 def signed(payload: bytes) -> str:
     """A rightly signed token, whatever is in it."""
-    return PyJWS().encode(payload, SECRET, algorithm="HS256")
+    return PyJWS().encode(payload, shared_key(SECRET))
 
 
 @pytest.mark.parametrize("claim", ["username", "revision", "exp", "nbf", "iat"])
@@ -243,7 +243,12 @@ def test_a_claimed_name_can_be_written_into_an_entry():
 def test_a_token_signed_by_another_program_is_valid():
     tokens = JWTTokens(JWTSettings("HS256", private_key=SECRET), UnixClock())
     claims = {"username": "a", "revision": 4.0}
-    assert tokens.identify(jwt.encode(claims, SECRET, "HS256"), 1) == Principal("a", 4)
+    assert tokens.identify(jwt.encode(claims, shared_key(SECRET)), 1) == Principal("a", 4)
+
+
+def test_a_public_key_is_rejected_as_a_shared_secret():
+    with pytest.raises(BadTokenOptions, match="auth: invalid key"):
+        JWTTokens(JWTSettings("HS256", private_key=public("RS256")), UnixClock())
 
 
 @pytest.mark.parametrize("method", ["ES256", "ES512"])

@@ -7,6 +7,8 @@ import random
 from collections.abc import Callable
 
 import trio
+from jwt import PyJWK
+from jwt.algorithms import HMACAlgorithm
 
 from trioetcd.actors.auth.access_checks import AccessChecks
 from trioetcd.actors.auth.simple_tokens import SimpleTokens
@@ -112,3 +114,8 @@ def change_password(store: AuthStore, name: str) -> None:
     store.change_password(
         etcdserverpb.AuthUserChangePasswordRequest(name=name, hashedPassword=hashed)
     )
+
+
+def shared_key(secret: bytes) -> PyJWK:
+    """The key with which another program signs tokens by the method HS256."""
+    return PyJWK(HMACAlgorithm.to_jwk(secret, as_dict=True), "HS256")

@@ -11,6 +11,7 @@ import jwt
 import pytest
 import trio
 
+from tests.actors.auth.world import shared_key
 from tests.seams import open_node
 from tests.server.api.authentic import (
     PASSWORDS,
@@ -201,7 +202,7 @@ async def test_a_signed_token_of_another_time_is_refused_in_every_call():
         await enable(Caller(node))
         root = await log_in(node, "root")
         for revision in (node.parts.auth.revision + 1, -1, 1e30, 1 << 63):
-            token = jwt.encode({"username": "root", "revision": revision}, secret, "HS256")
+            token = jwt.encode({"username": "root", "revision": revision}, shared_key(secret))
             root.metadata = {"token": (token.encode(),)}
             for answer in (
                 await root.get(b"a"),
