@@ -11,7 +11,7 @@ trap 'rm -rf "$tools"' EXIT
 
 "$PYTHON" -m venv "$tools"
 "$tools/bin/python" -m pip install -q 'uv>=0.9,<1'
-"$tools/bin/uv" pip compile --quiet --upgrade --universal --python-version 3.11 --all-extras \
+"$tools/bin/uv" pip compile --quiet --upgrade --universal --python-version 3.14 --all-extras \
     --no-emit-index-url --no-emit-find-links --no-annotate \
     --custom-compile-command ./scripts/lock.sh pyproject.toml --output-file $LOCK
 git diff --stat -- $LOCK

@@ -20,7 +20,7 @@ ON_PYPY=(tests/cli/serve/test_whole_life.py tests/testing/test_nodes.py tests/cl
     tests/actors/backend/test_{actor,cursors,slow_snapshots}.py tests/actors/wal/test_disk.py
     tests/wire/pb/test_lenient_parser.py tests/wire/tls/test_engine.py)
 PYTHONS=(3.11 3.12 3.13 3.14 3.15) # as in pyproject.toml
-TORCH=torch==2.13.0 # for tests/interop/torchrun; too large for scripts/requirements.txt
+TORCH=torch==2.16.0 # for tests/interop/torchrun; too large for scripts/requirements.txt
 
 stage() {
     echo "== $1 (started after $SECONDS seconds)"

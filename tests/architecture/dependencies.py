@@ -13,9 +13,6 @@ from tests.architecture.source import ROOT
 
 PROJECT = tomllib.loads((ROOT / "pyproject.toml").read_text())["project"]
 NEEDS = [need for need in PROJECT["dependencies"] if ";" not in need]
-LIMITS = [
-    Requirement(need) for need in PROJECT["dependencies"] if ";" in need and "win32" not in need
-]
 
 
 @cache

@@ -11,7 +11,7 @@ import pytest
 from packaging.requirements import Requirement
 from packaging.utils import canonicalize_name
 
-from tests.architecture.dependencies import LIMITS, NEEDS, PROJECT, locked_version
+from tests.architecture.dependencies import NEEDS, PROJECT, locked_version
 from tests.architecture.source import ROOT, statements, tree_of
 
 MAX_DEPENDENCIES = 22
@@ -27,13 +27,6 @@ def test_dependencies_are_few_and_pinned():
     for need in (*NEEDS, *DEV_NEEDS):
         upper = r"(,!=[\d.*]+)?" if Requirement(need).name in UNBOUNDED else r",<[\d.]+"
         assert re.fullmatch(rf"[\w.-]+>=[\d.]+{upper}", need), need
-
-
-def test_other_bounds_are_for_pypy_and_for_the_same_packages():
-    names = {Requirement(need).name for need in NEEDS}
-    for limit in LIMITS:
-        assert limit.name in names
-        assert 'implementation_name == "pypy"' in str(limit.marker)
 
 
 def test_every_dependency_is_locked_at_one_version_within_its_bounds():

@@ -11,7 +11,7 @@ import pytest
 from packaging.requirements import Requirement
 from packaging.version import Version
 
-from tests.architecture.dependencies import LIMITS, NEEDS, locked_version
+from tests.architecture.dependencies import NEEDS, locked_version
 from tests.architecture.source import (
     PACKAGES,
     imported_files,
@@ -111,11 +111,9 @@ def test_only_adapters_use_private_names_of_libraries():
     assert set(found) == set(ADAPTERS.values())
 
 
-@pytest.mark.parametrize(
-    ("library", "needs"), [("h2", list(map(Requirement, NEEDS))), ("protobuf", LIMITS)]
-)
-def test_the_version_bound_ends_at_the_tested_minor_release(library: str, needs: list[Requirement]):
-    need = next(need for need in needs if need.name == library)
+@pytest.mark.parametrize("library", ["h2", "hpack"])
+def test_the_version_bound_ends_at_the_tested_minor_release(library: str):
+    need = next(need for need in map(Requirement, NEEDS) if need.name == library)
     major, minor, *_ = Version(locked_version(library)).release
     assert f"<{major}.{minor + 1}" in map(str, need.specifier)
 

@@ -96,9 +96,9 @@ class _Loader(yaml.SafeLoader):
         self.latest = self.get_mark()  # where a node has begun
         self._expanded = 0  # values and characters so far, with all aliases replaced
         self._repeated = 0  # the aliases' share of them
-        self._sizes: dict[yaml.Node | None, int] = {}  # by how much a node raised `_expanded`
+        self._sizes: dict[yaml.Node, int] = {}  # by how much a node raised `_expanded`
 
-    def compose_node(self, parent: yaml.Node | None, index: int) -> yaml.Node | None:
+    def compose_node(self, parent: yaml.Node | None, index: yaml.Node | int | None) -> yaml.Node:
         """Limit aliases: a few lines of aliases to aliases can stand for billions of values."""
         event, before = self.peek_event(), self._expanded  # type: ignore[no-untyped-call]
         self.latest = event.start_mark
@@ -133,7 +133,7 @@ class _Loader(yaml.SafeLoader):
 
 
 class _UniqueKeysLoader(_Loader):
-    def compose_mapping_node(self, anchor: dict[Any, yaml.Node]) -> yaml.MappingNode:
+    def compose_mapping_node(self, anchor: str | None) -> yaml.MappingNode:
         """Check the keys as they are written, so that they can still override those of `<<`."""
         node = super().compose_mapping_node(anchor)
         lines: dict[str, int] = {}

@@ -109,6 +109,7 @@ def _require_nothing_typed(node: Node) -> None:
     """YAML reads `&x7Tq` as an anchor and `#fff` as a comment, which leaves the value empty."""
     source, start, end = node.start_mark.buffer, node.start_mark.pointer, node.end_mark.pointer
     assert source is not None
+    assert end is not None
     if source.startswith("&", start, end):
         raise Mistake(node, "a value that begins with `&` needs quotes")
     if _HASH_WORD.match(source, end):
