@@ -9,8 +9,6 @@ from being open to the network.
 """
 
 # ruff: noqa: E402 - the container may be stopped during the imports
-from __future__ import annotations
-
 from trioetcd.wire.support.process_one import exit_on_signals, hold_signals
 
 exit_on_signals()
@@ -139,7 +137,7 @@ def member_config(command: Sequence[str]) -> ServerConfig | None:
     flags = member_flags(command)
     try:
         return None if flags is None else load(flags, os.environ, read_configuration)
-    except (UsageError, ConfigError, HelpAsked, VersionAsked):
+    except UsageError, ConfigError, HelpAsked, VersionAsked:
         return None  # the command itself prints the response
 
 

@@ -7,8 +7,6 @@
 Prints a line a case; the exit status is the number of cases that failed.
 """
 
-from __future__ import annotations
-
 import argparse
 import random
 import sys

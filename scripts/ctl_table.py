@@ -13,8 +13,6 @@ Standard output, standard error and exit status are compared, but for what tests
 ctl_terminals.py masks.  Exits with 1 if anything differs that must not.
 """
 
-from __future__ import annotations
-
 import argparse
 import sys
 import tempfile

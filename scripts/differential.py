@@ -10,8 +10,6 @@ mismatch, and which of the differences in tests/interop/differential/rules.py oc
 1 if there was a mismatch.
 """
 
-from __future__ import annotations
-
 import argparse
 import random
 import sys

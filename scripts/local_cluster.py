@@ -3,8 +3,6 @@
 scripts/local-cluster.sh installs trioetcd and starts this program.
 """
 
-from __future__ import annotations
-
 import argparse
 import fcntl
 import json
@@ -165,7 +163,7 @@ class Cluster:
         try:
             fields = json.loads(line)
             level, message = fields.pop("level"), fields.pop("msg")
-        except (ValueError, KeyError, AttributeError, TypeError):  # such as a traceback
+        except ValueError, KeyError, AttributeError, TypeError:  # such as a traceback
             fields, level, message = {}, "error", line
         if message.startswith("serving client traffic"):  # a response could be another server's
             self._serving[member].set()
@@ -221,7 +219,7 @@ Ctrl-C stops it.""")
             for member, endpoint in zip(self.members, self.endpoints, strict=True):
                 try:
                     status = await client.maintenance.status(endpoint)
-                except (trioetcd.errors.UserEmpty, trioetcd.errors.PermissionDenied):
+                except trioetcd.errors.UserEmpty, trioetcd.errors.PermissionDenied:
                     rows.append((member.name, endpoint, *"-" * 6))  # authentication is on
                     continue
                 identity = member.name, endpoint, f"{status.member_id:x}", status.version

@@ -5,8 +5,6 @@ docs/. A relative link therefore means the same in both places. Files outside do
 the site when a page links to them.
 """
 
-from __future__ import annotations
-
 import posixpath
 import re
 import textwrap

@@ -10,8 +10,6 @@ The bugs are listed in tests/sim/planted.  A bug counts as noticed only if a see
 kind of violation that the bug declares.  The exit status is 1 if a bug is not noticed.
 """
 
-from __future__ import annotations
-
 import argparse
 import fnmatch
 import subprocess

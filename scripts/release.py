@@ -8,8 +8,6 @@ It checks their metadata and the README as a package index would show it, instal
 checkout, and runs a cluster from it.  Only then does it copy them to dist/.  It publishes nothing.
 """
 
-from __future__ import annotations
-
 import argparse
 import os
 import re

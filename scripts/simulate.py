@@ -18,8 +18,6 @@ tenth the operators' procedures.
 A seed means the same run only with the same code and the same options.
 """
 
-from __future__ import annotations
-
 import argparse
 import multiprocessing
 import sys

@@ -1,7 +1,5 @@
 """trio-asyncio, for the tests that need it; release 0.16 cannot be imported on Python 3.14."""
 
-from __future__ import annotations
-
 import pytest
 
 try:

@@ -1,7 +1,5 @@
 """Cancellation at a chosen step of Trio's tasks."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from contextlib import contextmanager
 

@@ -7,8 +7,6 @@ The file lists only the cases that take about a second or more. A cheap case and
 no entry, because CI runs both every time. Entries of cases that no longer exist are removed.
 """
 
-from __future__ import annotations
-
 import subprocess
 import sys
 from collections.abc import Iterable

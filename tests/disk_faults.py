@@ -1,7 +1,5 @@
 """Makes system calls of the real file layer fail."""
 
-from __future__ import annotations
-
 import ctypes
 import os
 import platform

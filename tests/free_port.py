@@ -5,8 +5,6 @@ first port. So workers, nested runs of pytest and parts of the sweep never get t
 while the server that it is meant for is down.
 """
 
-from __future__ import annotations
-
 import random
 import socket
 import threading

@@ -4,8 +4,6 @@ The fields of `NodeSeams` and `ClientSeams` are keyword arguments here, and `ope
 `RunningNode` behind the public `Node`.  Tests that need neither use the functions of `trioetcd`.
 """
 
-from __future__ import annotations
-
 from collections.abc import AsyncIterator
 from contextlib import AbstractAsyncContextManager, asynccontextmanager
 from dataclasses import fields

@@ -3,8 +3,6 @@
 Pure: callers pass the seconds of each case, by its ID.
 """
 
-from __future__ import annotations
-
 from collections.abc import Container
 from math import ceil
 

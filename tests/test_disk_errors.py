@@ -14,8 +14,6 @@ These errors are dropped on purpose:
     close inside LMDB     it follows a sync of the same file, which has reported any write error
 """
 
-from __future__ import annotations
-
 import datetime
 import errno
 import gzip

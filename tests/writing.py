@@ -1,7 +1,5 @@
 """A client that keeps writing while a test follows advice, and the check for lost writes."""
 
-from __future__ import annotations
-
 from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager, suppress
 from itertools import count

@@ -1,7 +1,5 @@
 """Makes valid JSON of an unexpected structure, for the tests of code that reads JSON."""
 
-from __future__ import annotations
-
 import json
 from collections.abc import Iterator
 

@@ -11,8 +11,6 @@ and `trioetcd.testing` provides servers and simulations for tests.
 Names are imported on first use, so a program that only needs the client does not load the server.
 """
 
-from __future__ import annotations
-
 import os
 
 # In the repository `wire` and `actors` are next to this package, which has symbolic links to them.

@@ -10,8 +10,6 @@ These classes derive from `EtcdError`, which has the attributes `status` and `te
 gets no response raises `MaybeApplied` or `NotApplied`, which are both subclasses of `NoAnswer`.
 """
 
-from __future__ import annotations
-
 from trioetcd.client.errors import BarrierFull as BarrierFull
 from trioetcd.client.errors import BarrierHeld as BarrierHeld
 from trioetcd.client.errors import CallTimeout as CallTimeout

@@ -13,8 +13,6 @@
 `trioetcd.client.op` has the same functions.
 """
 
-from __future__ import annotations
-
 from trioetcd.client.op import (
     all_of,
     any_of,

@@ -7,8 +7,6 @@ Users import them from `trioetcd.errors`.
 Source: etcd api/v3rpc/rpctypes/error.go; texts as sent by 3.4.23, 3.5.1 and main.
 """
 
-from __future__ import annotations
-
 from enum import IntEnum
 from typing import ClassVar
 

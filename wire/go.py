@@ -3,8 +3,6 @@
 Source: Go's packages flag, strconv and time (ParseDuration).
 """
 
-from __future__ import annotations
-
 import re
 from contextlib import suppress
 

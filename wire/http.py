@@ -3,8 +3,6 @@
 Ports serve them in addition to gRPC: health checks, metrics, the version, the JSON gateway.
 """
 
-from __future__ import annotations
-
 from collections.abc import Awaitable, Callable
 from dataclasses import dataclass, field
 from functools import lru_cache, partial

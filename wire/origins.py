@@ -10,8 +10,6 @@ browser.
 Source: Fetch standard, "Origin header"; RFC 6454; RFC 6455 §10.2; CVE-2018-5702.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Sequence
 
 from trioetcd.wire.http import HTTPHandler, HTTPRequest, HTTPResponse, plain_text

@@ -5,8 +5,6 @@ chance of one in 2**32.  Raft, clients, snapshots, etcd and earlier releases all
 are, so no further field, entry or row has to say that a member is a replica.
 """
 
-from __future__ import annotations
-
 _FACTOR, _OFFSET = 0x9E3779B1, 0x7265706C  # arbitrary, but part of the data format
 
 

@@ -4,8 +4,6 @@ wsproto does the framing.  `receive` answers pings, so a task should always be i
 Source: RFC 6455; gorilla/websocket (server.go), which etcd's gateway uses.
 """
 
-from __future__ import annotations
-
 from collections.abc import Awaitable, Callable
 
 import trio

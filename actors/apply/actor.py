@@ -19,8 +19,6 @@ While the database is damaged, entries are dropped.  Raft hands them out again a
 that repairs it.
 """
 
-from __future__ import annotations
-
 import heapq
 import itertools
 import math

@@ -5,8 +5,6 @@ the backend's `alarm` bucket, so that alarms survive restarts.
 Source: etcd server/etcdserver/api/v3alarm/alarms.go, apply (applierV3Capped, applierV3Corrupt).
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 from typing import Protocol, cast
 

@@ -6,8 +6,6 @@ The database's quota is therefore checked before an entry is proposed, not here.
 Source: etcd server/etcdserver/apply (uber_applier, backend, capped, corrupt).
 """
 
-from __future__ import annotations
-
 import math
 from collections import defaultdict
 from collections.abc import Callable

@@ -6,8 +6,6 @@ must come to the same result.
 Source: etcd server/etcdserver/apply/auth.go, backend.go.
 """
 
-from __future__ import annotations
-
 from base64 import b64encode
 from collections.abc import Callable, Mapping
 from hashlib import sha256

@@ -8,8 +8,6 @@ A leader revokes an expired lease in the name of root, as in etcd.  So the log c
 from a revocation by root, or from any revocation while authentication is off.
 """
 
-from __future__ import annotations
-
 from array import array
 from bisect import bisect_left, bisect_right
 from typing import NamedTuple

@@ -5,8 +5,6 @@ parsed. Only the request itself is parsed, once.
 Source: etcd api/etcdserverpb/raft_internal.proto.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterable
 from functools import lru_cache
@@ -116,7 +114,7 @@ def request_id(data: bytes) -> int:
         if data[:1] in _WITH_VALUES:  # parsing it would copy its values
             data = data[locate(data)[2] :]
         request = etcdserverpb.InternalRaftRequest.FromString(data)
-    except (Malformed, DecodeError, UnicodeDecodeError):
+    except Malformed, DecodeError, UnicodeDecodeError:
         return 0
     return request.ID or request.header.ID
 

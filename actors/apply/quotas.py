@@ -7,8 +7,6 @@ A key counts for every quota whose prefix it has.  A write to other keys costs o
 each key, and is then applied as if there were no quotas.
 """
 
-from __future__ import annotations
-
 from bisect import bisect_left, bisect_right, insort
 from collections.abc import Callable, Iterable
 

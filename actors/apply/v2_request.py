@@ -5,8 +5,6 @@ the cluster. An entry holds one in field 2, or, as etcd 2 wrote it, is one itsel
 Source: etcd server/etcdserver/apply_v2.go, server.go (applyEntryNormal).
 """
 
-from __future__ import annotations
-
 import json
 import re
 from typing import Protocol

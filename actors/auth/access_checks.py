@@ -4,8 +4,6 @@ The same checks run when a write is applied and when a read is served.
 Pure.  Source: etcd server/etcdserver/apply/auth.go; v3_server.go (checkLeaseRenew …).
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 from typing import Any
 

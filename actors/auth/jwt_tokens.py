@@ -4,8 +4,6 @@ Claims are `username`, `revision` (of the auth store when the token was made) an
 Source: etcd server/auth/jwt.go, options.go; RFC 7519.
 """
 
-from __future__ import annotations
-
 import json
 import re
 from collections.abc import Callable
@@ -125,7 +123,7 @@ class JWTTokens(StatelessTokens):
         try:
             payload = self._jws.decode(token, self._checking_key, algorithms=[self._method])
             found = _claimed(_parsed(payload), self._unix_seconds())
-        except (PyJWTError, ValueError, TypeError, RecursionError):
+        except PyJWTError, ValueError, TypeError, RecursionError:
             return None
         if found is not None:
             if len(self._good) >= CACHED_TOKENS:

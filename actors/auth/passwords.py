@@ -4,8 +4,6 @@ Hashing and verifying are slow on purpose (50 ms at cost 10) and belong on anoth
 Source: golang.org/x/crypto/bcrypt.
 """
 
-from __future__ import annotations
-
 import base64
 
 import bcrypt

@@ -5,8 +5,6 @@ Permissions that touch or overlap count as one, so a request may extend over sev
 Pure.  Source: etcd server/auth/range_perm_cache.go, pkg/adt/interval_tree.go (Contains).
 """
 
-from __future__ import annotations
-
 from bisect import bisect_left, bisect_right, insort
 from collections.abc import Collection, Iterable
 

@@ -7,8 +7,6 @@ are accepted.
 Source: etcd server/auth/simple_token.go.
 """
 
-from __future__ import annotations
-
 import random
 from collections.abc import Callable
 from itertools import islice

@@ -8,8 +8,6 @@ The rows are read and written through `Rows`, which never waits for a sync.
 Source: etcd server/auth/store.go; server/storage/schema/auth*.go.
 """
 
-from __future__ import annotations
-
 import base64
 from bisect import insort
 from collections import defaultdict

@@ -5,8 +5,6 @@ without signed tokens need not import the cryptography library.
 Source: etcd server/auth/store.go (TokenProvider, invalidateUser).
 """
 
-from __future__ import annotations
-
 from dataclasses import dataclass, field
 from typing import NamedTuple, Protocol
 

@@ -11,8 +11,6 @@ what comes next.  `committer.py`, `verifier.py`, `defragmenter.py` and `installe
 the actor's task, and report to other tasks through `state.py`.
 """
 
-from __future__ import annotations
-
 import math
 from collections.abc import Callable, Iterator
 from contextlib import AbstractContextManager, suppress

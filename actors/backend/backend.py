@@ -9,8 +9,6 @@ Nothing here writes to the database or waits for a sync: `actor.py` decides when
 `committer.py` makes those calls.  Reads go to the engine, whose file is mapped into memory.
 """
 
-from __future__ import annotations
-
 from bisect import bisect_left, bisect_right
 from collections.abc import Iterator, Sequence
 from itertools import accumulate

@@ -4,8 +4,6 @@ The names are etcd's, so that a snapshot in etcd's format is a plain copy.
 Source: etcd server/storage/schema/bucket.go.
 """
 
-from __future__ import annotations
-
 from hashlib import sha256
 
 from trioetcd.wire.pb import authpb

@@ -12,8 +12,6 @@ bucket, so a row that is damaged just behind it is found at the end of the next 
 Pure.
 """
 
-from __future__ import annotations
-
 import struct
 from collections.abc import Callable, Iterable, Iterator, Mapping
 from typing import NamedTuple

@@ -3,8 +3,6 @@
 Pure: the backend actor passes the times and the size of the pending changes.
 """
 
-from __future__ import annotations
-
 BATCH_BYTES = 8 << 20  # of pending changes, which LMDB copies in memory while it commits them
 PAUSE_SECONDS = 0.1  # etcd's time between commits
 PAUSES = 10  # in a batch interval, at most

@@ -5,8 +5,6 @@ is begun again if the map has to grow, or once a full disk has space.  Open snap
 that commits replace, so the committer also copies what a slow snapshot has yet to read.
 """
 
-from __future__ import annotations
-
 from contextlib import AbstractContextManager, nullcontext
 from itertools import islice
 from typing import Protocol

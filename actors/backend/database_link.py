@@ -9,8 +9,6 @@ holds PLACEHOLDER while there is none.  A separate database under that name is a
 the only one, so it is set aside only once the member has a database.  All functions block.
 """
 
-from __future__ import annotations
-
 import errno
 import re
 from contextlib import closing, suppress

@@ -4,8 +4,6 @@ Nothing is committed between the copy and the swap, so the copy lacks no change.
 the swap leaves the database as it was, and only fails the call.
 """
 
-from __future__ import annotations
-
 import trio
 
 from trioetcd.actors.backend.committer import Committer, LargeWrites

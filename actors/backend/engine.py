@@ -5,8 +5,6 @@ executor.  The part between them runs on the event loop: it works in memory and 
 sync.
 """
 
-from __future__ import annotations
-
 from collections.abc import Generator, Iterable, Iterator
 from typing import Protocol
 

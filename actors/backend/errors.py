@@ -1,7 +1,5 @@
 """Errors about a database file."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from contextlib import contextmanager
 

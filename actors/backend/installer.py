@@ -4,8 +4,6 @@ That is either a database that the member has received or rebuilt, or an empty o
 for a damaged database until then.  In both cases the uncommitted changes are dropped.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterator
 from typing import TypeVar
 

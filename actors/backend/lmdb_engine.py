@@ -13,8 +13,6 @@ This module is the backend's only access to the disk, together with `lmdb_*.py` 
 `database_link.py`.
 """
 
-from __future__ import annotations
-
 import errno
 import os
 import sys

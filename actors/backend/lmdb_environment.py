@@ -13,8 +13,6 @@ not rows: that is cheap, needs neither LMDB nor its map, and uses no disk space 
 system can share blocks between files.
 """
 
-from __future__ import annotations
-
 import errno
 import os
 from collections.abc import Callable, Iterator
@@ -127,7 +125,7 @@ def open_environment(path: Path, map_bytes: int, sums: Sums | None, *, fsync: bo
             try:
                 databases = {tree: environment.open_db(tree.encode()) for tree in TREES}
                 file = os_files.open_without_access_times(path, os.O_RDWR)
-            except (lmdb.Error, OSError):
+            except lmdb.Error, OSError:
                 environment.close()
                 raise
             guard = on_failure.pop_all()

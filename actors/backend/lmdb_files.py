@@ -1,7 +1,5 @@
 """The files of databases: their names, and how to check, read and remove them without LMDB."""
 
-from __future__ import annotations
-
 import errno
 import mmap
 import os

@@ -15,8 +15,6 @@ value that is too large for a node has pages of its own.
 Pure.  Source: LMDB libraries/liblmdb/mdb.c (MDB_page, MDB_node, MDB_db, MDB_meta, mdb_audit).
 """
 
-from __future__ import annotations
-
 import struct
 from collections import Counter
 from collections.abc import Iterator

@@ -4,8 +4,6 @@ Each file is named after the index of its last log entry.  Raft records that ind
 installation, so the startup after a crash finds the file, and installs it then.
 """
 
-from __future__ import annotations
-
 from pathlib import Path
 
 from trioetcd.actors.backend.checksums import Sums

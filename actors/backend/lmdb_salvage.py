@@ -3,8 +3,6 @@
 Nothing here raises DatabaseDamaged: pages and rows that make no sense are skipped.  Pure.
 """
 
-from __future__ import annotations
-
 import struct
 from collections.abc import Callable, Iterator
 from contextlib import suppress

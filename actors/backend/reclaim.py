@@ -4,8 +4,6 @@ Pure.  A compaction frees pages within the database's file, and a defragmentatio
 quota counts the whole file.
 """
 
-from __future__ import annotations
-
 from typing import NamedTuple
 
 NEARLY_FULL_SHARE = 0.80  # of the quota

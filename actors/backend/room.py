@@ -1,7 +1,5 @@
 """What the backend needs to know about disk space.  A member's `DiskSpace` provides it."""
 
-from __future__ import annotations
-
 from typing import Protocol
 
 FULL_DISK_PAUSE = 0.2  # seconds between looks at a full disk

@@ -6,8 +6,6 @@ index, so that no reader requests them.
 A framed row is a KeyValue as it appears in a RangeResponse, prefixed with its tag and length.
 """
 
-from __future__ import annotations
-
 from bisect import bisect_right
 from collections.abc import Callable, Sequence
 from functools import lru_cache

@@ -6,8 +6,6 @@ damaged just after the scrub has read it, that is the end of the next pass.
 The backend actor passes the clocks, and calls `step` when it is due.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from contextlib import closing
 

@@ -10,8 +10,6 @@ bug that all members share, so it is a suspicion, upon which the whole database 
     DAMAGED → INTACT    another database is installed; a quarantine alone does not end the damage
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager
 from enum import Enum, auto

@@ -4,8 +4,6 @@ The scrub verifies the database in short steps on the event loop (`scrub.py` pac
 is a reason for doubt, the whole database is checked at once on the executor.
 """
 
-from __future__ import annotations
-
 from contextlib import closing
 from itertools import accumulate
 

@@ -5,8 +5,6 @@ are kept on disk, so that they outlast a restart.  A follower keeps them current
 destination at intervals.  If it is a voter, it also checks that it could write as the leader.
 """
 
-from __future__ import annotations
-
 import math
 import random
 from collections.abc import Awaitable, Callable, Iterator
@@ -228,7 +226,7 @@ class ArchiveAccess:
         try:
             for _ in entries_after(source.disk, source.wal_directory, head, end):
                 await trio.lowlevel.checkpoint()
-        except (OtherLog, LogMovedOn):
+        except OtherLog, LogMovedOn:
             return False
         return True
 

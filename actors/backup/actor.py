@@ -10,8 +10,6 @@ it could take over, and notes which history is its own.  Both roles use the dest
 `access.py`.
 """
 
-from __future__ import annotations
-
 import math
 
 import trio

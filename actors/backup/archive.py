@@ -16,8 +16,6 @@ Everything here blocks, and raises BackupError.  `entry_reader.py` reads entries
 `time_search.py` finds the revision at a time.
 """
 
-from __future__ import annotations
-
 import os
 from collections.abc import Callable, Iterable, Iterator
 from contextlib import contextmanager, suppress

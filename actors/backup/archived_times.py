@@ -8,8 +8,6 @@ and the reader's.  A leader's clock that the stamps confirm is right.  Where the
 clock that may be right gives a reading, and `decide` refuses if the readings differ.
 """
 
-from __future__ import annotations
-
 import math
 from bisect import bisect_right
 from collections.abc import Iterable

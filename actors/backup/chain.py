@@ -4,8 +4,6 @@ Every log file starts at the position at which another one ends.  Files off the 
 the late upload of a deposed leader, or the parts of a merge that was interrupted.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Mapping
 from dataclasses import dataclass, field
 

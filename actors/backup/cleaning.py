@@ -5,8 +5,6 @@ within the retention period needs, and then merges small log files.  Files expir
 snapshot that has been read back intact, and a merged file is stored before its parts are removed.
 """
 
-from __future__ import annotations
-
 from collections.abc import Awaitable, Callable
 from contextlib import suppress
 

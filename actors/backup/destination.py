@@ -5,8 +5,6 @@ Paths are `folder/name`.  A file appears completely or not at all, and is durabl
 A name identifies the contents, so storing a file again may keep the one that exists.
 """
 
-from __future__ import annotations
-
 import os
 from collections.abc import Iterator
 from contextlib import closing, contextmanager, suppress

@@ -1,7 +1,5 @@
 """Encryption of an archive: AES-256-GCM, with a key that is derived from a key file."""
 
-from __future__ import annotations
-
 import os
 from contextlib import suppress
 

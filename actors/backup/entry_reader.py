@@ -4,8 +4,6 @@ Meanwhile the cluster's leader may merge small log files into a large one, and d
 ones.  The reader then lists the history again, and continues in the middle of the merged file.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 
 from trioetcd.actors.backup.archive import Archive, BadFile

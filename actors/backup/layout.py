@@ -11,8 +11,6 @@ Names alone tell how the files join, so a listing is all that a new leader or `b
 Two writers use one name only for the same entries, so no writer can replace another's data.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterable
 from hashlib import sha256

@@ -5,8 +5,6 @@ examines the archive again.  If no snapshot is left, the writer is asked for a n
 `shipment.py` explains how a listing is compared with a chain that grows meanwhile.
 """
 
-from __future__ import annotations
-
 from enum import Enum, auto
 from typing import NamedTuple
 

@@ -4,8 +4,6 @@ Any text is a possible name of a directory, so a mistyped bucket would silently 
 the member's own disk.  A relative path is therefore accepted only if it looks like nothing else.
 """
 
-from __future__ import annotations
-
 import os
 import re
 from typing import NamedTuple

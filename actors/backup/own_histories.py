@@ -6,8 +6,6 @@ the backup fails, the file also says since when, so that a restart does not rese
 `backup restore` begins the file with the ancestor of the new cluster, for its first history.
 """
 
-from __future__ import annotations
-
 import re
 from typing import NamedTuple
 

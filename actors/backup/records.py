@@ -9,8 +9,6 @@ is etcd's own file; if it is encrypted, it is cut into SNAPSHOT frames.  A cover
 HEADER frame.
 """
 
-from __future__ import annotations
-
 import json
 import struct
 import zlib

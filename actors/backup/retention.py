@@ -7,8 +7,6 @@ No wall clock decides what has expired: one that is a month ahead looks like a m
 Leaders count the ages of snapshots on their steady clocks, and hand them on in coverage files.
 """
 
-from __future__ import annotations
-
 from collections.abc import Collection, Iterator
 
 from trioetcd.actors.backup.chain import Chain

@@ -4,8 +4,6 @@ botocore finds credentials, region and endpoint as the AWS command line does.  R
 Amazon S3, Cloudflare R2, Google Cloud Storage and MinIO all accept.
 """
 
-from __future__ import annotations
-
 import os
 import re
 from base64 import b64encode
@@ -160,7 +158,7 @@ class Bucket:
                     response = getattr(client, method)(Bucket=self._bucket, **fields)
             except _Transient as error:
                 self._pause(pauses, error)
-            except (FileMissing, FileLocked):
+            except FileMissing, FileLocked:
                 raise
             except DestinationError:
                 # A client reads its credentials once, and each store rejects old ones differently.

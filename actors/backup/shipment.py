@@ -20,8 +20,6 @@ examine the archive again.  If no snapshot leads to the tip any more, the cleane
 snapshot from the writer.
 """
 
-from __future__ import annotations
-
 import math
 from dataclasses import dataclass, field
 

@@ -8,8 +8,6 @@ snapshot.  If no history is its own, it begins one.
 An idle leader writes coverage files, which tell an idle cluster from a backup that has stopped.
 """
 
-from __future__ import annotations
-
 import math
 from collections.abc import Callable, Iterable
 from contextlib import ExitStack, closing
@@ -139,7 +137,7 @@ class ArchiveWriter:
             began, is_last = trio.current_time(), self._resigned.is_set()
             try:
                 outcome = await self._ship()
-            except (EtcdError, ActorStopped):  # the leadership is ending, or the member
+            except EtcdError, ActorStopped:  # the leadership is ending, or the member
                 pass
             except BackupError as error:
                 self._unshipped.stop()

@@ -5,8 +5,6 @@ replay that goes astray differs within a file or two.  `backup verify` compares 
 the archive has a snapshot.
 """
 
-from __future__ import annotations
-
 from itertools import chain
 
 from trioetcd.actors.apply.applier import Applier

@@ -1,7 +1,5 @@
 """The state of a member's backup, as the metrics show it."""
 
-from __future__ import annotations
-
 from dataclasses import dataclass, field
 
 from trioetcd.actors.backup.layout import History, Position

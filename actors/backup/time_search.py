@@ -5,8 +5,6 @@ The names of the files have rough times, which show where to begin.  A *place* i
 chain's list of log and gap files.
 """
 
-from __future__ import annotations
-
 from bisect import bisect_left
 from collections.abc import Iterator
 from itertools import pairwise

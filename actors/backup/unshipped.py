@@ -1,7 +1,5 @@
 """Applied entries that wait to be shipped: in memory, or else in the log on disk."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from typing import NamedTuple
 

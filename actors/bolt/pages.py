@@ -14,8 +14,6 @@ value.
 Source: bbolt internal/common (page.go, meta.go, inode.go, bucket.go).
 """
 
-from __future__ import annotations
-
 import struct
 from collections.abc import Sequence
 from itertools import chain

@@ -7,8 +7,6 @@ file as a ByteSource, whose reads may block.
 Source: bbolt db.go (mmap, meta), bucket.go, cursor.go, tx_check.go.
 """
 
-from __future__ import annotations
-
 import struct
 from collections.abc import Iterator
 from itertools import chain, pairwise

@@ -6,8 +6,6 @@ Source: etcd server/storage/schema (bucket.go, schema.go, membership.go, confsta
 auth*.go, lease.go).
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Callable, Iterable, Iterator
 from dataclasses import replace
@@ -191,7 +189,7 @@ def is_valid_row(bucket: str, row: Row) -> bool:
         if bucket in BUCKETS:
             key = name_of(row)
         _CHECKS[META if bucket == ALARM and is_quota(row) else bucket](key, value)
-    except (DecodeError, ValueError, KeyError):  # there is no check of the membership
+    except DecodeError, ValueError, KeyError:  # there is no check of the membership
         return False
     return len(row[0]) <= MAX_KEY_BYTES
 

@@ -4,8 +4,6 @@ Callers pass an open file as a ByteSource, whose reads may block.
 Source: etcd etcdutl/snapshot/v3_snapshot.go (hasChecksum, copyAndVerifyDB, Status).
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from dataclasses import dataclass
 from hashlib import sha256

@@ -13,8 +13,6 @@ The rows come from the caller; nothing here does I/O.
 Source: bbolt node.go (split, spill), bucket.go (inlineable).
 """
 
-from __future__ import annotations
-
 from array import array
 from collections.abc import Callable, Generator, Iterable, Iterator
 from dataclasses import dataclass

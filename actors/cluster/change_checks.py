@@ -8,8 +8,6 @@ Source: etcd server/etcdserver/server.go (mayAddMember, mayRemoveMember, isLearn
 api/membership/cluster.go (IsReadyTo…), api/v3rpc/member.go.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Collection, Iterable, Mapping
 from ipaddress import IPv6Address

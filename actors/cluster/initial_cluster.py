@@ -3,8 +3,6 @@
 Source: etcd client/pkg/types/urlsmap.go; server/config/config.go (VerifyBootstrap).
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Collection, Iterable, Mapping, Sequence
 
 from trioetcd.actors.cluster.member import Member, member_id

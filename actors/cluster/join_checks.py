@@ -1,7 +1,5 @@
 """Checks of a member that joins with `--join`, against the member list of its cluster.  Pure."""
 
-from __future__ import annotations
-
 from collections.abc import Collection, Sequence
 
 from trioetcd.actors.cluster.change_checks import MAX_REPLICAS

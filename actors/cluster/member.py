@@ -3,8 +3,6 @@
 Source: etcd server/etcdserver/api/membership/member.go, cluster.go (ConfigChangeContext, genID).
 """
 
-from __future__ import annotations
-
 import hashlib
 import json
 from collections.abc import Iterable

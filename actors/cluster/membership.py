@@ -5,8 +5,6 @@ Pure, replicated state; its rows are in the backend's buckets `members`, `member
 Source: etcd server/etcdserver/api/membership/cluster.go, store.go; server.go (applyConfChange).
 """
 
-from __future__ import annotations
-
 import json
 from collections.abc import Callable, Iterable
 from dataclasses import replace

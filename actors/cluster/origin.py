@@ -9,8 +9,6 @@ be members; nothing is known of their origin.
 Pure.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 from enum import Enum
 from hashlib import sha256

@@ -4,8 +4,6 @@ Member ids are hashes of these texts, so the form matters as much as the meaning
 Source: etcd client/pkg/types/urls.go; Go's net/url (its error messages).
 """
 
-from __future__ import annotations
-
 import ipaddress
 import re
 from collections.abc import Callable, Iterable

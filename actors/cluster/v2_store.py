@@ -5,8 +5,6 @@ releases after 3.7 do not write it. Pure.
 Source: etcd server/etcdserver/api/v2store/store.go, node.go; api/membership/store.go.
 """
 
-from __future__ import annotations
-
 import json
 from collections.abc import Iterable
 from dataclasses import dataclass

@@ -16,8 +16,6 @@ Pure.
 Source: etcd server/etcdserver/version/monitor.go, downgrade.go.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Collection, Iterable, Mapping
 from functools import lru_cache

@@ -12,8 +12,6 @@ proves less, because its sender may be behind.  `witnesses_needed` says how many
 Pure.
 """
 
-from __future__ import annotations
-
 from collections.abc import Collection
 from dataclasses import dataclass
 

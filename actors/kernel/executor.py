@@ -5,8 +5,6 @@ a password hash) goes through an `Executor` that is passed in: real threads in a
 `InlineExecutor` in the simulator.
 """
 
-from __future__ import annotations
-
 import queue
 import threading
 from collections.abc import Awaitable, Callable

@@ -12,8 +12,6 @@ steps never nest (`_RunQueue`), and a step's failure is always raised in the act
 Source: Erlang/OTP mailboxes and gen_server.
 """
 
-from __future__ import annotations
-
 import math
 from collections.abc import Awaitable, Callable, Sequence
 from dataclasses import dataclass, field

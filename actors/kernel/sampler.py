@@ -5,8 +5,6 @@ blocks the other threads for tens of microseconds; nothing runs while no profile
 Source: brendangregg.com, "Flame Graphs" (folded stacks).
 """
 
-from __future__ import annotations
-
 import sys
 import threading
 import time

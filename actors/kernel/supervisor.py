@@ -8,8 +8,6 @@ are stopped, and an exception group names the child and its error.
 Source: Erlang/OTP supervisor (strategies, restart types, intensity and period).
 """
 
-from __future__ import annotations
-
 import math
 from collections import deque
 from collections.abc import Awaitable, Callable, Iterator, Sequence

@@ -6,8 +6,6 @@ Waits on  raft, to propose LeaseRevoke and LeaseCheckpoint, in tasks of their ow
 Restarts  yes: the queue is refilled from the table, and every TTL starts anew.
 """
 
-from __future__ import annotations
-
 from collections import deque
 from collections.abc import Awaitable, Callable, Iterable, Sequence
 from dataclasses import dataclass, field, replace
@@ -388,7 +386,7 @@ class _State:
                     request = etcdserverpb.LeaseRevokeRequest(ID=lease_id)
                     await self.propose("lease_revoke", request.SerializeToString(), term)
                     self.lessor.expired_total += 1
-                except (EtcdError, ActorStopped):
+                except EtcdError, ActorStopped:
                     pass  # the queue reports the lease again if it still exists
                 self.revoking.discard(lease_id)
             self.inbox.notify(RevokesAnswered())
@@ -421,7 +419,7 @@ class _State:
         error: EtcdError | None = None
         try:
             await self.propose("lease_checkpoint", request.SerializeToString(), term)
-        except (LeaderChanged, ActorStopped):
+        except LeaderChanged, ActorStopped:
             error = NotPrimaryLessor()  # the client then asks the member that leads
         except EtcdError as refusal:
             error = refusal

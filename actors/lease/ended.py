@@ -4,8 +4,6 @@ Clients may choose a lease's id, so an id does not tell whether a lease is still
 version of a key had.  `ctl undo` needs to know.
 """
 
-from __future__ import annotations
-
 from array import array
 from bisect import bisect_right
 from collections.abc import Collection, Sequence

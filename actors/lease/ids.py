@@ -9,8 +9,6 @@ So the start is a random number here.
 Source: etcd pkg/idutil/id.go.
 """
 
-from __future__ import annotations
-
 from trioetcd.wire.pb.varint import RUN
 
 START_BITS = 40

@@ -10,8 +10,6 @@ Source: etcd server/lease/lessor.go (Renew, Promote, revokeExpiredLeases,
 checkpointScheduledLeases), lease_queue.go.
 """
 
-from __future__ import annotations
-
 import heapq
 import math
 from collections.abc import Callable, Iterable

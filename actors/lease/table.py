@@ -6,8 +6,6 @@ effect as a LeaseRevoke in the log.
 Source: etcd server/lease/lessor.go (Grant, Revoke, Checkpoint, Attach, Detach, initAndRecover).
 """
 
-from __future__ import annotations
-
 from collections.abc import Collection, Iterable, Iterator
 from dataclasses import dataclass, field
 from typing import Protocol, TypeAlias

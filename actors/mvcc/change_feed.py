@@ -5,8 +5,6 @@ hub that is further behind, or has been restarted, reads the rest from the rows,
 starts at an old revision.
 """
 
-from __future__ import annotations
-
 from bisect import bisect_right
 from operator import attrgetter
 

@@ -4,8 +4,6 @@ The order of the checks is etcd's, because a client gets only the first of sever
 Source: etcd server/etcdserver/api/v3rpc/key.go, server/storage/quota.go.
 """
 
-from __future__ import annotations
-
 from bisect import bisect_left, bisect_right
 from collections.abc import Iterator
 from itertools import chain, count

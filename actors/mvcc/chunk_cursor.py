@@ -6,8 +6,6 @@ reject.  Here a chunk ends before that, and a larger row has a chunk of its own.
 Source: etcd 3.7.1 server/etcdserver/v3_server.go (rangeStream, adjustChunkLimit).
 """
 
-from __future__ import annotations
-
 from collections import deque
 from collections.abc import Iterator, Sequence
 

@@ -11,8 +11,6 @@ it removes.
 Source: etcd server/storage/mvcc/kvstore_compaction.go.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 
 from trioetcd.actors.backend.buckets import FINISHED_COMPACTION, KEY, META

@@ -8,8 +8,6 @@ it removes rows, and keeps the result in memory.  This store does so if `hashes_
 Source: etcd server/storage/mvcc/hash.go, index.go (Keep).
 """
 
-from __future__ import annotations
-
 from bisect import bisect_left
 from collections.abc import Iterator
 from itertools import chain

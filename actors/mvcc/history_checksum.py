@@ -9,8 +9,6 @@ are read and subtracted:
   come from such a member.
 """
 
-from __future__ import annotations
-
 from trioetcd.actors.backend.backend import may_be_cut
 from trioetcd.actors.backend.buckets import KEY
 from trioetcd.actors.backend.checksums import checksum_of

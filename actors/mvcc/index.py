@@ -16,8 +16,6 @@ Pure.  Rebuilt at startup by one scan of the rows.
 Source: etcd server/storage/mvcc/index.go, key_index.go.
 """
 
-from __future__ import annotations
-
 import struct
 from array import array
 from bisect import bisect_right

@@ -5,8 +5,6 @@ Pure.  The keys are in sorted blocks, so that an insertion moves only a few thou
 range, because it translates each bound into a position in the whole list.
 """
 
-from __future__ import annotations
-
 from bisect import bisect_left, bisect_right, insort
 from collections.abc import Iterator
 from itertools import chain, pairwise

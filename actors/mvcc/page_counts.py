@@ -8,8 +8,6 @@ after the last key of its page, and the count from there on is already known.
 Pure.  The keys at a past revision never change, so an entry never becomes wrong.
 """
 
-from __future__ import annotations
-
 MAX_PAGES = 256  # the oldest entry is forgotten; its client's next page is counted again
 MAX_KEY_BYTES = 8192  # of both bounds of an entry
 

@@ -4,8 +4,6 @@ Compaction removes no row that is visible at a pinned revision, even when new re
 refused already.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from contextlib import contextmanager
 

@@ -4,8 +4,6 @@ Parsing a put with protobuf would take longer, and copy the value twice.
 Source: etcd api/etcdserverpb/rpc.proto (PutRequest); protobuf encoding guide.
 """
 
-from __future__ import annotations
-
 from trioetcd.wire.pb.varint import decode_length, decode_signed
 
 
@@ -27,6 +25,6 @@ def find_put(data: bytes, at: int, end: int) -> tuple[int, int, int, int] | None
         lease = 0
         if stop < end and data[stop] == 0x18:
             lease, stop = decode_signed(data, stop + 1)
-    except (IndexError, ValueError):
+    except IndexError, ValueError:
         return None
     return (key_end, start, value_end, lease) if stop == end <= len(data) else None

@@ -8,8 +8,6 @@ a filter or a sorted limit would drop.
 Source: etcd server/etcdserver/txn/range.go.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterator, Sequence
 from enum import Enum, auto
 from itertools import islice

@@ -6,8 +6,6 @@ unless it has hundreds of rows.
 Pure.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 
 from trioetcd.actors.mvcc.rows import FIRST_REVISION

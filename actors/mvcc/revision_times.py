@@ -15,8 +15,6 @@ A member keeps `RevisionTimes`.  A backup archive stores an `Excerpt` of it with
 entries, and `actors/backup/archived_times.py` joins the excerpts of all leaders.
 """
 
-from __future__ import annotations
-
 import math
 from array import array
 from bisect import bisect_left, bisect_right

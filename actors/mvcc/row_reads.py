@@ -5,8 +5,6 @@ add up to the stored checksum.  So a row that has changed since, on the disk or 
 does not match.  All functions raise DatabaseDamaged then, and also if a row is missing.
 """
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from operator import lt
 from typing import NamedTuple, Protocol, cast

@@ -10,8 +10,6 @@ fields are left out, because the hash of the key space depends on the exact byte
 Source: etcd server/storage/mvcc/revision.go, api/mvccpb/kv.proto.
 """
 
-from __future__ import annotations
-
 import struct
 from collections.abc import Callable
 from operator import itemgetter
@@ -127,6 +125,6 @@ def key_of(keyvalue: bytes) -> bytes:
         size, at = keyvalue[1], 2
         if size > 0x7F:
             size, at = decode(keyvalue, 1)
-    except (IndexError, ValueError):
+    except IndexError, ValueError:
         return parse_row(keyvalue).key
     return keyvalue[at : at + size]

@@ -8,8 +8,6 @@ a step.  As a measure, 1 ms is 500 to 5000 rows, or some megabytes copied.
 Incremental work is a generator.  It yields after each slice and returns its result.
 """
 
-from __future__ import annotations
-
 from bisect import bisect_left, bisect_right
 from collections.abc import Generator, Iterator, Sequence
 from typing import Any, TypeAlias, TypeVar

@@ -13,8 +13,6 @@ Transactions are in `txn.py`, which calls the methods of this store.
 Source: etcd server/storage/mvcc/kvstore.go, kvstore_txn.go.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterable, Sequence
 from dataclasses import dataclass, field
 from typing import NamedTuple, Protocol

@@ -15,8 +15,6 @@ reads more bytes than a step may.  That pass begins again then, unless it has wr
 Source: etcd server/etcdserver/txn/txn.go.
 """
 
-from __future__ import annotations
-
 import operator
 from collections.abc import Callable, Sequence
 from itertools import repeat

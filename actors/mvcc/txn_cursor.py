@@ -4,8 +4,6 @@ Such a transaction needs no log entry, so the store may change between its slice
 state that it began with.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 
 from trioetcd.actors.mvcc.index import KeyIndex

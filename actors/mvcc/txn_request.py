@@ -7,8 +7,6 @@ message's field makes an object.  tests/actors/mvcc/test_txn_request.py compares
 Source: etcd api/etcdserverpb/rpc.proto; protobuf encoding guide.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterator, Sequence
 from typing import Any, Generic, TypeVar
 
@@ -138,7 +136,7 @@ def decode_txn(data: bytes) -> Txn | None:
                 failure.append(_operation(data, start, at, parsed))
             else:
                 return None
-    except (IndexError, KeyError, ValueError, DecodeError):
+    except IndexError, KeyError, ValueError, DecodeError:
         return None
     return (comparisons, success, failure) if at == size else None
 

@@ -8,8 +8,6 @@ deletion, and all other rows are *history*, which a compaction to the current re
 bytes of a row are those of its key and its value.
 """
 
-from __future__ import annotations
-
 import heapq
 from collections import defaultdict
 from collections.abc import Iterable

@@ -4,8 +4,6 @@ The store may change between slices, and nothing is pinned, so a scan delays no 
 key counts as it is when the scan reaches it.
 """
 
-from __future__ import annotations
-
 from typing import NamedTuple
 
 from trioetcd.actors.mvcc.row_reads import read_row

@@ -1,7 +1,5 @@
 """Reads all rows of bucket KEY in pages, and verifies them on the way."""
 
-from __future__ import annotations
-
 from bisect import bisect_left
 
 from trioetcd.actors.backend.backend import Backend, may_be_cut

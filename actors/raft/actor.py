@@ -11,8 +11,6 @@ leader's duties are started in that nursery, so stepping down is one cancellatio
 leadership outlives it.
 """
 
-from __future__ import annotations
-
 from collections.abc import Awaitable, Callable, Sequence
 from dataclasses import dataclass
 from typing import Protocol

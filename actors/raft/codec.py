@@ -11,8 +11,6 @@ from the index of the first, so no other index is sent; a thousand entries cost 
 one join.
 """
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from itertools import groupby
 from struct import Struct, pack, unpack_from

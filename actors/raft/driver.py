@@ -5,8 +5,6 @@ Pure: events and the time are passed in, and work is handed to other actors as m
 Source: etcd-io/raft node.go (run); etcd server/etcdserver/raft.go (start).
 """
 
-from __future__ import annotations
-
 from collections import deque
 from collections.abc import Callable, Iterable, Sequence
 from typing import Protocol

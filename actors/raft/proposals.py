@@ -16,8 +16,6 @@ Otherwise, if the leader that received an entry is lost, the entry's outcome is 
 Source: etcd server/etcdserver/v3_server.go (processInternalRaftRequestOnce, parseProposeCtxErr).
 """
 
-from __future__ import annotations
-
 import math
 from collections import deque
 from collections.abc import Callable, Sequence

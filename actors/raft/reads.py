@@ -4,8 +4,6 @@ Each waits until the leader has named the index that this member must have appli
 state is known to be current. Pure. The leader's side is in `core/read_rounds.py`.
 """
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 
 from trioetcd.actors.raft.core.errors import RaftRefusal

@@ -1,7 +1,5 @@
 """The part of raft's state that other tasks may read at any time."""
 
-from __future__ import annotations
-
 import math
 from dataclasses import dataclass
 

@@ -6,8 +6,6 @@ members have their own (`codec`).
 Source: etcd-io/raft raftpb/raft.proto, raftpb/confchange.go; Raft thesis §3.4 (the RPCs), §4.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Sequence
 from dataclasses import dataclass
 from enum import IntEnum

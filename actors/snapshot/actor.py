@@ -10,8 +10,6 @@ log records that the file is complete, and only then is anything deleted.
 Source: etcd server/etcdserver/server.go (triggerSnapshot, snapshot), storage.go (SaveSnap).
 """
 
-from __future__ import annotations
-
 import math
 from collections.abc import Awaitable, Callable, Sequence
 from dataclasses import dataclass

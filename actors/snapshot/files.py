@@ -6,8 +6,6 @@ of it, too, since that is written after the file.
 Source: etcd server/etcdserver/api/snap/snapshotter.go.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterator
 from contextlib import suppress

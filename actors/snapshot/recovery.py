@@ -3,8 +3,6 @@
 Source: etcd server/etcdserver/bootstrap.go (bootstrapSnapshot, bootstrapWALFromSnapshot).
 """
 
-from __future__ import annotations
-
 from dataclasses import dataclass
 
 from trioetcd.actors.raft.types import Entry, HardState, Snapshot, SnapshotMetadata
@@ -48,7 +46,7 @@ def recover(disk: Disk, wal: str, snap: str, *, applied: int = 0) -> Recovered:
     """
     try:
         recovered = recover_from_files(disk, wal, snap, applied)
-    except (LogCorrupt, SegmentsBroken):
+    except LogCorrupt, SegmentsBroken:
         recorded = _from_records(disk, wal, snapshot_records(disk, wal), applied)
         if recorded is None:
             raise
@@ -104,6 +102,6 @@ def reach_back(disk: Disk, wal: str, snap: str, recovered: Recovered) -> Recover
     start = SnapshotRecord(0, 0) if earlier is None else SnapshotRecord(*earlier.metadata)
     try:
         log = read_log(disk, wal, start)
-    except (LogCorrupt, SegmentsBroken):  # released, or a leader's snapshot came in between
+    except LogCorrupt, SegmentsBroken:  # released, or a leader's snapshot came in between
         return recovered
     return Recovered(log.metadata, log.hard_state, earlier, log.entries, log)

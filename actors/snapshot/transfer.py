@@ -8,8 +8,6 @@ Rows of a bucket are adjacent and in order. A chunk holds whole rows. The format
 the database engine. `trioetcd/server/storage/snapshots.py` implements the interfaces.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Iterator, Mapping
 from itertools import chain
 from typing import Protocol

@@ -16,8 +16,6 @@ Soon after a sync, `LogEndRecorder` records how far the log has come (`log_end.p
 another thread, so that no write waits for it.
 """
 
-from __future__ import annotations
-
 import math
 from collections.abc import Awaitable, Callable, Iterator
 from contextlib import contextmanager, suppress

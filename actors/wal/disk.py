@@ -5,8 +5,6 @@ strings. Errors are OSError; a full disk raises its subclass `DiskFull`.
 Source: etcd client/pkg/fileutil (fileutil.go, preallocate_unix.go, lock_flock.go).
 """
 
-from __future__ import annotations
-
 import errno
 import os
 import os.path

@@ -8,8 +8,6 @@ against it that does not depend on the database.  It may be behind the log, but 
     4 bytes   CRC-32C of the log's metadata and these numbers
 """
 
-from __future__ import annotations
-
 from contextlib import closing
 from struct import Struct
 from typing import NamedTuple

@@ -3,8 +3,6 @@
 Everything is lost when the member exits, so nothing is synced.
 """
 
-from __future__ import annotations
-
 import errno
 import os.path
 from typing import Generic, TypeVar

@@ -10,8 +10,6 @@ which its segment had been synced. `remainder.py` tells a torn end from damage b
 Source: etcd server/storage/wal/encoder.go, decoder.go, wal.go; walpb/record.proto.
 """
 
-from __future__ import annotations
-
 import struct
 from collections.abc import Sequence
 from enum import IntEnum

@@ -7,8 +7,6 @@ Frames begin at multiples of eight bytes, and are found by the bytes that all of
 Source: Alagappan et al., "Protocol-Aware Recovery for Consensus-Based Storage", FAST 2018, §3.3.3.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterator
 from contextlib import closing
@@ -84,7 +82,7 @@ class Remainder:
                 continue
             try:
                 synced, commit = synced_offset(data), parse_state(data).commit
-            except (DecodeError, ValueError):
+            except DecodeError, ValueError:
                 continue  # it is torn itself
             if synced is not None and self.offset < synced <= start:
                 return True

@@ -15,8 +15,6 @@ looks only for a sector of zeros, so this check is stricter.
 Source: etcd server/storage/wal/util.go, decoder.go (isTornEntry), repair.go.
 """
 
-from __future__ import annotations
-
 import errno
 import re
 from collections.abc import Iterable, Iterator

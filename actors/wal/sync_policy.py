@@ -7,8 +7,6 @@ behind other clients' writes. The rule is to wait only if the typical fdatasync 
 FAST_SECONDS, and nothing suggests a stall.
 """
 
-from __future__ import annotations
-
 import math
 from collections.abc import Callable, Sequence
 

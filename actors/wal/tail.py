@@ -3,8 +3,6 @@
 Unlike `reader.py` it needs no snapshot to start from, and holds few entries in memory.
 """
 
-from __future__ import annotations
-
 from collections import deque
 from collections.abc import Generator, Iterator
 from contextlib import closing

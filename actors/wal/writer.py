@@ -7,8 +7,6 @@ without space for that, it grows with its records until older segments have been
 Source: etcd server/storage/wal/wal.go (Create, cut, ReleaseLockTo), file_pipeline.go.
 """
 
-from __future__ import annotations
-
 import os.path
 from collections.abc import Callable, Sequence
 from contextlib import suppress

@@ -20,8 +20,6 @@ A stream belongs to a user by name, so the age of its token does not matter.  A 
 only for the streams of the users whose permissions it may have narrowed.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Collection, Iterable
 
 from trioetcd.actors.auth.permissions import ALL_KEYS, NO_KEYS, KeyRanges

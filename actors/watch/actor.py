@@ -5,8 +5,6 @@ Waits on  nothing: it reads the store's published state.
 Restarts  yes: its streams close, and clients open new ones with the revision they need next.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Sequence
 from dataclasses import dataclass
 from functools import partial

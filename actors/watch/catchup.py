@@ -12,8 +12,6 @@ together have often missed the same events, and the watchers of one step then sh
 Source: etcd server/storage/mvcc/watchable_store.go (syncWatchers, whose "unsynced" these are).
 """
 
-from __future__ import annotations
-
 from bisect import bisect_left
 from collections import OrderedDict
 from collections.abc import Callable, Collection, Iterator, Sequence

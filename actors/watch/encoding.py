@@ -8,8 +8,6 @@ Source: etcd api/etcdserverpb/rpc.proto (WatchResponse), api/mvccpb/kv.proto (Ev
 HTTP/2, "Length-Prefixed-Message".
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Sequence
 
 from trioetcd.wire.errors import EtcdError, PermissionDenied, Status

@@ -9,8 +9,6 @@ sink is full only a revision is stored, so slow clients cost no memory.
 Source: etcd server/storage/mvcc/watchable_store.go, watcher.go; api/v3rpc/watch.go.
 """
 
-from __future__ import annotations
-
 import math
 from collections.abc import Collection, Iterable, Iterator
 from itertools import filterfalse

@@ -10,8 +10,6 @@ list of their own, where those that contain a key are the first ones.
 Pure.  Source: Cormen et al., Introduction to Algorithms, "Interval trees"; etcd pkg/adt.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 from typing import Any, Generic, TypeVar
 

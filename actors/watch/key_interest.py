@@ -5,8 +5,6 @@ encoded, once for all of them, so a thousand watchers of one range cost as much 
 Source: etcd server/storage/mvcc/watcher_group.go.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterable, Iterator
 from typing import Any
 

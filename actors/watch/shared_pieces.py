@@ -4,8 +4,6 @@ One revision may have any size: the deletion of a prefix, with its previous valu
 overlapping ranges each get another part of it, and a copy for each would take gigabytes.  Pure.
 """
 
-from __future__ import annotations
-
 from trioetcd.wire.back_pressure.backlog import SHARED_BYTES
 
 PIECE_BYTES = 2 * SHARED_BYTES  # a response has up to one piece of its own at either end

@@ -3,8 +3,6 @@
 Source: etcd server/storage/mvcc/watcher.go, watchable_store.go.
 """
 
-from __future__ import annotations
-
 import random
 from collections.abc import Iterator, Sequence
 from enum import Enum

@@ -1,7 +1,5 @@
 """python -m examples.worker_pool --endpoints http://127.0.0.1:2379 --name first"""
 
-from __future__ import annotations
-
 import argparse
 import signal
 

@@ -9,8 +9,6 @@
 Nothing here polls, and every process continues after an outage of any length.
 """
 
-from __future__ import annotations
-
 import math
 from collections.abc import Awaitable, Callable
 from contextlib import ExitStack

@@ -5,8 +5,6 @@ python scripts/bench/backup.py loss      # all members are killed under full wri
 python scripts/bench/backup.py restore   # 1,000,000 keys and 1,000,000 later entries
 """
 
-from __future__ import annotations
-
 import argparse
 import json
 import os

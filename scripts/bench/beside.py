@@ -6,8 +6,6 @@ it also tells how late it sent its calls: no server can answer sooner.  The size
 large installation; `--scale` makes them smaller.
 """
 
-from __future__ import annotations
-
 import json
 import os
 import random

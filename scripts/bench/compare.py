@@ -27,8 +27,6 @@ when every watch has received every put.
     python scripts/bench.py --pypy .venv-pypy/bin/python    # trioetcd on PyPy, too, as `pypy`
 """
 
-from __future__ import annotations
-
 import argparse
 import shutil
 import statistics

@@ -6,8 +6,6 @@ A thread appends 4 KiB to a preallocated file and syncs it, 100 times a second, 
 written to another file and synced, as `etcdctl snapshot save` does.  Prints milliseconds.
 """
 
-from __future__ import annotations
-
 import os
 import statistics
 import sys

@@ -11,8 +11,6 @@ A ratio is the other server's CPU time divided by ours, so higher is better.
 The agents send prepared frames, so that they leave the cores to the server.
 """
 
-from __future__ import annotations
-
 import argparse
 import asyncio
 import resource
@@ -84,7 +82,7 @@ class Agent:
         while True:
             try:
                 await self._connect(port, opening, position)
-            except* (ConnectionError, EOFError):  # an overloaded server gives up handshakes
+            except* ConnectionError, EOFError:  # an overloaded server gives up handshakes
                 await asyncio.sleep(ARRIVAL_SECONDS)
 
     async def _connect(self, port: int, opening: bytes, position: float) -> None:

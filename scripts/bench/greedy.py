@@ -4,8 +4,6 @@ The greedy client is h2load.  The modest one renews a lease of 5 s, gets and put
 the other.  Each load runs alone first, to show how much of its speed it keeps.
 """
 
-from __future__ import annotations
-
 import argparse
 import os
 import re

@@ -6,8 +6,6 @@ Prints the median rate, and the proxy's CPU time for one call or event.  The sha
 are `connections x calls in flight`, and need h2load.  `watch` is `connections x watches on each`.
 """
 
-from __future__ import annotations
-
 import argparse
 import sys
 import tempfile

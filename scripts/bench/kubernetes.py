@@ -12,8 +12,6 @@ ratios to the faster Go server: above 1 trioetcd is faster.  `--inside` adds how
 passes inside a member, from reading the call to its answer; to measure that slows all servers.
 """
 
-from __future__ import annotations
-
 import argparse
 import http.client
 import json

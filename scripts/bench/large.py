@@ -7,8 +7,6 @@ snapshots  seconds of a snapshot under load, and of its restore
 The first two begin with a snapshot of keys like Kubernetes', with values of 300 bytes.
 """
 
-from __future__ import annotations
-
 import argparse
 import hashlib
 import os

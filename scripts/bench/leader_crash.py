@@ -7,8 +7,6 @@ acknowledgement of such a put.  The members reach each other directly: behind a 
 imitated distances of other benchmarks, the election timeout would apply.
 """
 
-from __future__ import annotations
-
 import argparse
 import random
 import sys

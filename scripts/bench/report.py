@@ -6,8 +6,6 @@ It runs these benchmarks one after another, and needs an otherwise idle machine.
 `benchmark` must be next to that etcd.
 """
 
-from __future__ import annotations
-
 import argparse
 import os
 import platform

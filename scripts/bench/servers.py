@@ -1,7 +1,5 @@
 """For scripts/bench.py: the servers that are compared, which of them are installed, and etcdctl."""
 
-from __future__ import annotations
-
 import argparse
 import compileall
 import json
@@ -114,7 +112,7 @@ class Server:
             try:
                 self.revision(port)
                 return
-            except (subprocess.CalledProcessError, OSError):
+            except subprocess.CalledProcessError, OSError:
                 if time.perf_counter() - began > READY_DEADLINE:
                     raise SystemExit(f"{self.name} is not ready") from None
 

@@ -4,8 +4,6 @@
 than `ctl get`.
 """
 
-from __future__ import annotations
-
 import argparse
 import resource
 import subprocess

@@ -19,8 +19,6 @@ Left out are calls that change the cluster or its users, and those that work on 
 compaction, defragmentation and snapshots.
 """
 
-from __future__ import annotations
-
 import argparse
 import re
 import statistics

@@ -4,8 +4,6 @@ Clients usually show no certificate, since h2load has none: it is looked at in t
 Members show theirs to each other.
 """
 
-from __future__ import annotations
-
 import time
 from dataclasses import dataclass
 from datetime import UTC, datetime

@@ -1,7 +1,5 @@
 """For scripts/bench.py: what the servers are asked to do, and how that is counted."""
 
-from __future__ import annotations
-
 import argparse
 import random
 import re

@@ -4,13 +4,12 @@ Run it after changing a public method in trioetcd/client: `python scripts/genera
 Type checkers and editors read what it writes, trioetcd/blocking/interface.pyi; no program does.
 """
 
-from __future__ import annotations
-
 import dataclasses
 import inspect
 import re
 import subprocess
 import sys
+from annotationlib import Format, get_annotations
 from collections.abc import Callable, Iterator
 from math import inf
 from pathlib import Path
@@ -147,8 +146,8 @@ def type_arguments(kind: type) -> Iterator[tuple[Any, str]]:
 def attribute_lines(kind: type) -> list[str]:
     found = dict(ATTRIBUTES.get(kind.__name__, {}))
     if dataclasses.is_dataclass(kind):
-        fields = (field for field in dataclasses.fields(kind) if not field.name.startswith("_"))
-        found |= {field.name: str(field.type) for field in fields}
+        types = get_annotations(kind, format=Format.STRING)
+        found |= {name: word for name, word in types.items() if not name.startswith("_")}
     return [f"    {name}: {word}" for name, word in found.items()]
 
 

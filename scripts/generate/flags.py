@@ -6,8 +6,6 @@
 Run it after a change of a flag or a command; tests/docs/test_reference.py compares.
 """
 
-from __future__ import annotations
-
 import sys
 from collections.abc import Iterator, Mapping, Sequence
 from pathlib import Path

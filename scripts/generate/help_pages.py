@@ -3,8 +3,6 @@
 Every page has the layout of Go's cobra: a description, the usage, commands, and flags.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Mapping, Sequence
 
 from trioetcd.cli import pflag

@@ -8,8 +8,6 @@ their types.go how a field stands in JSON.  What is written is committed, and is
 `trioetcd.cli.tools.values.kubernetes`, which says what is in it.
 """
 
-from __future__ import annotations
-
 import json
 import re
 import sys

@@ -4,8 +4,6 @@ Run it after changing a .proto file: `python scripts/generate/pb.py`.  Needs grp
 mypy-protobuf (the `dev` extra); what it writes is committed, so users need neither.
 """
 
-from __future__ import annotations
-
 import re
 import subprocess
 import sys

@@ -5,14 +5,13 @@ blocks that tests/docs runs: so they must work in an async function that has a `
 `trioetcd`, each by itself.
 """
 
-from __future__ import annotations
-
 import ast
 import inspect
 import re
 import subprocess
 import sys
 import textwrap
+from annotationlib import Format, get_annotations
 from collections.abc import Callable, Iterable, Iterator
 from dataclasses import MISSING, is_dataclass
 from functools import cached_property
@@ -114,7 +113,7 @@ def _raised(item: str) -> str:
 
 def signature(name: str, function: Callable[..., Any]) -> str:
     """As in a definition, in lines of a readable width; `async with` before what is a block."""
-    found = inspect.signature(function)
+    found = inspect.signature(function, annotation_format=Format.STRING)
     before, returned = _manner(function, _word(found.return_annotation))
     public = (one for key, one in found.parameters.items() if key != "self" and key[0] != "_")
     shown = list(_parameters(public))
@@ -241,7 +240,7 @@ class Shown:
             elif isinstance(member, property | cached_property):
                 read = member.fget if isinstance(member, property) else member.func
                 assert read is not None
-                word = _word(inspect.signature(read).return_annotation)
+                word = get_annotations(read, format=Format.STRING).get("return", "")
                 yield f"### {self.name}.{name}\n\n`{word}` {markdown(read.__doc__)}".rstrip()
 
 

@@ -10,8 +10,6 @@ in the processes.  Fails if a write is refused, or a revision of that time is co
 processes also make a continuous backup, and a client compacts as Kubernetes does.
 """
 
-from __future__ import annotations
-
 import argparse
 import os
 import random

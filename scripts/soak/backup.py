@@ -8,8 +8,6 @@ At the end all members are killed at once.  Exits with 1 unless the archive has 
 revisions the HashKV, leases and users that the cluster had there.
 """
 
-from __future__ import annotations
-
 import argparse
 import json
 import random

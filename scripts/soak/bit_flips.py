@@ -8,8 +8,6 @@ database.  A member that LMDB has crashed is started again, as a service manager
 with 1 if a member then serves a wrong value, lacks an acknowledged write, or has another hash.
 """
 
-from __future__ import annotations
-
 import argparse
 import itertools
 import os

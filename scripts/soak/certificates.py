@@ -8,8 +8,6 @@ one.  etcd 3.5.1 is always asked, and the verdicts of 3.6.14 on the first 100 ch
 Beyond these, the intended differences from 3.5.1 are printed too, unless 3.6 or later is given.
 """
 
-from __future__ import annotations
-
 import argparse
 import sys
 import tempfile

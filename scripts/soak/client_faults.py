@@ -8,8 +8,6 @@ stand still: nothing twice, nothing left out, nothing held too long.
 Prints what happened; exits with 1 if anything is not as it must be (tests/client/ordeal.py).
 """
 
-from __future__ import annotations
-
 import argparse
 import random
 import sys

@@ -10,8 +10,6 @@ server, and every test that passes on etcd alone; exits with 1 if there is one, 
 not be fetched or run, which is said, and the others continue.
 """
 
-from __future__ import annotations
-
 import argparse
 import os
 import re

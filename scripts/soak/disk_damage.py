@@ -10,8 +10,6 @@
 Prints the cases that break a promise; exits 1 if there are any.  A case takes about a CPU second.
 """
 
-from __future__ import annotations
-
 import argparse
 import multiprocessing
 import random

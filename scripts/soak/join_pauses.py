@@ -9,8 +9,6 @@ SIGKILL after its clients have left.  Exits with 1 if a pause is longer than a s
 lacks an acknowledged write.
 """
 
-from __future__ import annotations
-
 import argparse
 import sys
 import tempfile

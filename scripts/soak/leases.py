@@ -7,8 +7,6 @@ Each connection renews its share of the leases three times per TTL on one stream
 next member when that fails.  The leader is killed halfway.  Exits with 1 if a lease was lost.
 """
 
-from __future__ import annotations
-
 import argparse
 import random
 import sys

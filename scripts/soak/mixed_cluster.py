@@ -11,8 +11,6 @@ seen each change once and in order, and leases have ended neither early nor much
 if not.
 """
 
-from __future__ import annotations
-
 import argparse
 import sys
 import tempfile
@@ -70,7 +68,7 @@ class Watcher:
                         self.next_revision = batch.revision + 1
                         if self.is_done or known != self._cluster.endpoints:
                             break
-            except (EtcdError, OSError):
+            except EtcdError, OSError:
                 time.sleep(0.1)
 
 

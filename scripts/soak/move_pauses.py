@@ -9,8 +9,6 @@ hands over, so their clients wait for its request timeout of 7 s; the last line 
 alone.  Exits with 1 if a pause with trioetcd members is 2 s or longer.
 """
 
-from __future__ import annotations
-
 import argparse
 import sys
 import tempfile

@@ -5,8 +5,6 @@
 Each figure is the median of three rounds.  `reads` needs h2load.
 """
 
-from __future__ import annotations
-
 import argparse
 import random
 import sys

@@ -7,8 +7,6 @@
 Prints the seeds that break a promise (see tests/actors/raft/safety.py); exits 1 if there are any.
 """
 
-from __future__ import annotations
-
 import argparse
 import sys
 import time

@@ -7,8 +7,6 @@ For tests that fail once in many runs.  Where other processes compete for the CP
 get none of them for some tenths of a second, at any moment; here it gets none all the time.
 """
 
-from __future__ import annotations
-
 import argparse
 import os
 import random

@@ -1,7 +1,5 @@
 """The package's dependencies, with their declared bounds and their locked versions."""
 
-from __future__ import annotations
-
 import re
 import tomllib
 from functools import cache

@@ -1,7 +1,5 @@
 """Finds the texts that users see, and the pages and sections of the manual that they name."""
 
-from __future__ import annotations
-
 import ast
 import re
 from collections.abc import Iterator

@@ -1,7 +1,5 @@
 """Finds the messages, findings and alerts that speak of deleting, moving, forcing or restoring."""
 
-from __future__ import annotations
-
 import ast
 import re
 from collections.abc import Iterator

@@ -1,7 +1,5 @@
 """The source as the architecture tests see it."""
 
-from __future__ import annotations
-
 import ast
 from collections.abc import Iterator
 from functools import cache

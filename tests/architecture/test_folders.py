@@ -1,7 +1,5 @@
 """Neither folders nor modules import each other in a cycle."""
 
-from __future__ import annotations
-
 from collections import defaultdict
 from graphlib import CycleError, TopologicalSorter
 from pathlib import Path

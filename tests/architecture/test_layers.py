@@ -1,7 +1,5 @@
 """Who may import whom: `wire <- actors <- trioetcd`, and only the actors' own modules know Trio."""
 
-from __future__ import annotations
-
 import subprocess
 import sys
 from graphlib import TopologicalSorter

@@ -1,7 +1,5 @@
 """Dependencies: few, with bounds that work, all named, and tested at exact versions."""
 
-from __future__ import annotations
-
 import ast
 import re
 import sys

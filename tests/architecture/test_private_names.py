@@ -1,7 +1,5 @@
 """A library's private names are used in one adapter module, and only at tested versions."""
 
-from __future__ import annotations
-
 import ast
 import re
 from functools import cache

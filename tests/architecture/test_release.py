@@ -1,7 +1,5 @@
 """The release script makes packages that work, and the workflows are valid."""
 
-from __future__ import annotations
-
 import os
 import shutil
 import subprocess

@@ -3,8 +3,6 @@
 The source is searched for a field's name, so a name that is already in use is not checked.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterator
 

@@ -1,7 +1,5 @@
 """Five seams: time, network, disk, threads and chance are passed in, and named nowhere else."""
 
-from __future__ import annotations
-
 import ast
 from functools import cache
 from pathlib import Path
@@ -96,9 +94,6 @@ ALLOWED: dict[str, dict[str, str]] = {
         "actors/backup/s3.py": "pauses between the attempts of a request, on its thread",
         "trioetcd/client/recipes/settings_parser/scalars.py": "parses dates and durations",
         "trioetcd/client/recipes/settings_parser/dates.py": "parses dates and times",
-        "trioetcd/client/recipes/settings_parser/durations.py": "parses durations",
-        "trioetcd/client/recipes/settings.py": "the type of a duration handed in",
-        "trioetcd/blocking/client.py": "the type of a duration handed in",
         "wire/certificates/asn1.py": "parses the times in a certificate",
         "wire/certificates/certificate.py": "the type of a time handed in",
         "wire/tls/endpoint.py": "certificates are valid for a period",
@@ -109,13 +104,8 @@ ALLOWED: dict[str, dict[str, str]] = {
         "trioetcd/server/config/certificate_check.py": "the type of a time handed in",
         "wire/certificates/verification.py": "the type of a time handed in",
         "trioetcd/client/recipes/clock.py": "the wall clock of schedules and retries",
-        "trioetcd/client/durations.py": "the type of a duration handed in",
-        "trioetcd/client/values.py": "the type of a duration handed in",
         "trioetcd/client/recipes/schedule/timetable.py": "the local date of a time handed in",
-        "trioetcd/client/recipes/schedule/times.py": "the type of a time zone handed in",
         "trioetcd/client/recipes/schedule/zones.py": "the offsets of a time zone handed in",
-        "trioetcd/client/recipes/schedule/runs.py": "the type of a duration handed in",
-        "trioetcd/client/recipes/queue/protocol/policy.py": "the type of a duration handed in",
         "trioetcd/server/node/seams.py": "hands the wall clock in",
         "trioetcd/server/startup/node_server.py": "the validity of certificates made on the spot",
         "trioetcd/cli/log_output.py": "a line's time",
@@ -184,6 +174,7 @@ MODULES = {
     "clock": {"time", "datetime"},
     "chance": {"secrets", "uuid"},
 }
+CLOCKLESS_TYPES = {"datetime.timedelta", "datetime.tzinfo"}
 # Calls and attributes that reach through a seam without importing its module by that name.
 ATTRIBUTES = {
     "socket": {"trio.socket", "trio.open_tcp_stream", "trio.open_tcp_listeners", "trio.serve_tcp"},
@@ -226,10 +217,13 @@ def annotations(path: Path) -> set[int]:
 @cache
 def reached_by(path: Path) -> set[str]:
     """The seams a file reaches through."""
+    imported = imports(path)
+    if imported & CLOCKLESS_TYPES:  # `from datetime import timedelta` lists the module too
+        imported -= {"datetime", *CLOCKLESS_TYPES}
     found = {
         seam
         for seam, modules in MODULES.items()
-        if any(name in modules or name.split(".")[0] in modules for name in imports(path))
+        if any(name in modules or name.split(".")[0] in modules for name in imported)
     }
     passive = annotations(path)
     for node in nodes_of(path):

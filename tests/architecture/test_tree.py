@@ -1,7 +1,5 @@
 """A search for the name of a child in the supervision tree finds the child's class."""
 
-from __future__ import annotations
-
 import re
 from functools import cache
 from pathlib import Path

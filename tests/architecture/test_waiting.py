@@ -1,7 +1,5 @@
 """Waiting goes one way: with bounded inboxes, a cycle of waiting actors is a deadlock."""
 
-from __future__ import annotations
-
 from collections import defaultdict
 from graphlib import TopologicalSorter
 

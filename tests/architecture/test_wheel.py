@@ -1,7 +1,5 @@
 """What an installation gains: one package, whichever way it is built."""
 
-from __future__ import annotations
-
 import subprocess
 import sys
 import venv

@@ -1,7 +1,5 @@
 """Code in an argument runs on the thread that has made the call, and not on Trio's."""
 
-from __future__ import annotations
-
 import os
 import sqlite3
 import threading

@@ -1,7 +1,5 @@
 """The blocking client, as scripts and threads use it."""
 
-from __future__ import annotations
-
 import asyncio
 import gc
 import math

@@ -1,7 +1,5 @@
 """The docstrings that the blocking and asyncio clients derive from Trio's are true of them."""
 
-from __future__ import annotations
-
 import ast
 import asyncio
 import inspect

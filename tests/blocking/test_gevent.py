@@ -1,7 +1,5 @@
 """The blocking client under gevent, patched before or after trioetcd is imported."""
 
-from __future__ import annotations
-
 import sys
 
 import pytest

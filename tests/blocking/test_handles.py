@@ -1,7 +1,5 @@
 """`acquire` and `release`, watches with a callback, `watch.close()`, and namespaces."""
 
-from __future__ import annotations
-
 import signal
 import subprocess
 import sys

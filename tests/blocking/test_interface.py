@@ -1,7 +1,5 @@
 """The three clients have the same methods, and type checkers know those of the blocking one."""
 
-from __future__ import annotations
-
 import ast
 import asyncio
 import inspect

@@ -1,7 +1,5 @@
 """Under gevent and eventlet, each entry point works or says what is not supported."""
 
-from __future__ import annotations
-
 import re
 import subprocess
 import sys

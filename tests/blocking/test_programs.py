@@ -1,7 +1,5 @@
 """Programs of their own: signals, child processes, and how they end."""
 
-from __future__ import annotations
-
 import subprocess
 import sys
 

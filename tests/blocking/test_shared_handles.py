@@ -1,7 +1,5 @@
 """Threads that use a semaphore or a read lock through one object."""
 
-from __future__ import annotations
-
 from concurrent.futures import ThreadPoolExecutor
 
 import pytest

@@ -1,7 +1,5 @@
 """Messages that can reach a command line give no advice in Python's syntax."""
 
-from __future__ import annotations
-
 import ast
 import re
 from dataclasses import fields

@@ -1,7 +1,5 @@
 """Commands are found by their words, also by words that are cut short."""
 
-from __future__ import annotations
-
 import re
 from importlib import import_module
 

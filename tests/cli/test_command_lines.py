@@ -1,7 +1,5 @@
 """Flags may precede a command's words, and no mistyped command line exits with 0."""
 
-from __future__ import annotations
-
 import pytest
 
 from tests.cli.ctl.terminal import URL, Terminal, open_terminal

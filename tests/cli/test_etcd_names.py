@@ -1,7 +1,5 @@
 """`util link` creates etcd's three names, and the program acts by its name."""
 
-from __future__ import annotations
-
 import subprocess
 import sys
 import tomllib

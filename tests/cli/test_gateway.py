@@ -1,7 +1,5 @@
 """The gateway spreads connections over the members, and avoids those that fail."""
 
-from __future__ import annotations
-
 import ssl
 import subprocess
 import sys

@@ -1,7 +1,5 @@
 """`grpc-proxy start` has etcd's flags, and refuses wrong ones before it listens."""
 
-from __future__ import annotations
-
 import re
 import subprocess
 

@@ -1,7 +1,5 @@
 """All programs have one style of help, and show it without importing their code."""
 
-from __future__ import annotations
-
 import re
 import subprocess
 import sys

@@ -1,7 +1,5 @@
 """A mistyped command or flag leads to the right one."""
 
-from __future__ import annotations
-
 import re
 
 import pytest

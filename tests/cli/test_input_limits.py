@@ -1,7 +1,5 @@
 """Input is read at full speed, and input past a limit is rejected with a message."""
 
-from __future__ import annotations
-
 from io import BytesIO, RawIOBase
 
 import pytest

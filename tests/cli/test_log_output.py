@@ -1,7 +1,5 @@
 """Log lines in etcd's form."""
 
-from __future__ import annotations
-
 import io
 import json
 import re

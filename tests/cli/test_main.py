@@ -1,7 +1,5 @@
 """Which command is meant, and what is answered without a server."""
 
-from __future__ import annotations
-
 import os
 import re
 import signal

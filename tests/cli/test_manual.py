@@ -1,7 +1,5 @@
 """`trioetcd manual` lists, shows and searches the users' pages."""
 
-from __future__ import annotations
-
 import os
 import pty
 import re

@@ -1,7 +1,5 @@
 """Commands show trioetcd's release next to etcd's version, which scripts parse."""
 
-from __future__ import annotations
-
 import json
 import tomllib
 

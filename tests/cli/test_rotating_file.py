@@ -1,7 +1,5 @@
 """A log file that is put aside when it has grown."""
 
-from __future__ import annotations
-
 import datetime
 import gzip
 import json

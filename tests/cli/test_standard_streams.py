@@ -1,7 +1,5 @@
 """Output that its reader takes piece by piece."""
 
-from __future__ import annotations
-
 import os
 import threading
 

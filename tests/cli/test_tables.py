@@ -1,7 +1,5 @@
 """Tables stay aligned whatever characters their cells have."""
 
-from __future__ import annotations
-
 import pytest
 
 from trioetcd.cli.formatting import Table, wrapped

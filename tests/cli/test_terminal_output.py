@@ -1,7 +1,5 @@
 """Our own commands escape what could command a terminal, and leave it as they found it."""
 
-from __future__ import annotations
-
 import json
 import os
 import termios

@@ -1,7 +1,5 @@
 """Input as people save it: with a byte order mark, as UTF-16, with other ends of lines."""
 
-from __future__ import annotations
-
 import base64
 import json
 from collections.abc import Callable

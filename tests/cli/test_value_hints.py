@@ -1,7 +1,5 @@
 """A refused value keeps etcd's message and status, and gets a line that says what to type."""
 
-from __future__ import annotations
-
 import json
 import sys
 from io import BytesIO

@@ -1,7 +1,5 @@
 """What befalls servers while clients are at work: each blow ends with the server back at work."""
 
-from __future__ import annotations
-
 import os
 import signal
 from collections.abc import Awaitable, Callable

@@ -1,7 +1,5 @@
 """Servers for the client's tests: a node in this process, and Go's etcd."""
 
-from __future__ import annotations
-
 import os
 from collections.abc import AsyncIterator, Awaitable, Callable
 from contextlib import AbstractAsyncContextManager, asynccontextmanager

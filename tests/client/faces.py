@@ -1,7 +1,5 @@
 """Runs a blocking test against any of the three clients, which it keeps open on a thread."""
 
-from __future__ import annotations
-
 import asyncio
 import inspect
 import threading

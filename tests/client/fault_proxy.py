@@ -4,8 +4,6 @@ Each connection gets a number of bytes, in both directions together, after which
 befalls it.  From time to time the whole way goes silent, for new connections too.
 """
 
-from __future__ import annotations
-
 import struct
 from collections import Counter
 from collections.abc import Sequence
@@ -70,7 +68,7 @@ class FaultProxy:
                 return
             async with await trio.open_tcp_stream(host, int(port)) as server:
                 await connection.run(server)
-        except (trio.BrokenResourceError, trio.ClosedResourceError, OSError):
+        except trio.BrokenResourceError, trio.ClosedResourceError, OSError:
             pass
         finally:
             await trio.aclose_forcefully(client)
@@ -130,7 +128,7 @@ class _Connection:
                     await self._befall(source, target, nursery)
                     await self._send(target, data[len(passed) :])
             await target.send_eof()
-        except (trio.BrokenResourceError, trio.ClosedResourceError):
+        except trio.BrokenResourceError, trio.ClosedResourceError:
             nursery.cancel_scope.cancel()
 
     async def _send(self, target: trio.SocketStream, data: bytes) -> None:

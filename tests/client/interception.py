@@ -1,7 +1,5 @@
 """Puts a test's function between a Trio client and its connections, for all unary calls."""
 
-from __future__ import annotations
-
 from collections.abc import Awaitable, Callable
 from functools import partial
 from types import SimpleNamespace

@@ -1,7 +1,5 @@
 """Changes of membership that also work on Go's etcd."""
 
-from __future__ import annotations
-
 from collections.abc import Awaitable, Callable
 from typing import TypeVar
 

@@ -6,8 +6,6 @@ second client, on a way that is never cut, sees what the server has really done,
 the watchers have been told.  The servers are hurt from time to time, too.
 """
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Sequence
 from contextlib import suppress

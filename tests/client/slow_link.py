@@ -1,7 +1,5 @@
 """A relay that forwards each direction of a connection at a limited rate."""
 
-from __future__ import annotations
-
 from contextlib import suppress
 from math import inf
 

@@ -1,7 +1,5 @@
 """Users, members and maintenance, on every server."""
 
-from __future__ import annotations
-
 import os
 import stat
 from hashlib import sha256

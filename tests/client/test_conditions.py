@@ -1,7 +1,5 @@
 """`any_of`, `all_of` and `not_`, the truth value of a transaction, and comparisons with numbers."""
 
-from __future__ import annotations
-
 import random
 import warnings
 

@@ -1,7 +1,5 @@
 """What a program writes most often is short, and reads the same wherever it is asked."""
 
-from __future__ import annotations
-
 from enum import IntEnum
 
 import pytest

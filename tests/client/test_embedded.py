@@ -1,7 +1,5 @@
 """A node and its client in one program."""
 
-from __future__ import annotations
-
 import subprocess
 import sys
 

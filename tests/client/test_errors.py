@@ -1,7 +1,5 @@
 """Errors as programs handle them: by name, and from process to process."""
 
-from __future__ import annotations
-
 import pickle
 
 import pytest

@@ -1,7 +1,5 @@
 """The mistakes of a first program name their remedy, and no internal class, in all clients."""
 
-from __future__ import annotations
-
 import asyncio
 import inspect
 import re

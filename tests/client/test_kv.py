@@ -1,7 +1,5 @@
 """Keys, ranges and transactions, on every server."""
 
-from __future__ import annotations
-
 import gc
 import sys
 

@@ -1,7 +1,5 @@
 """Leases, locks and leaderships, on every server."""
 
-from __future__ import annotations
-
 import math
 from contextlib import suppress
 from datetime import timedelta

@@ -1,7 +1,5 @@
 """Long-lived objects after their client or node has closed, and after a fork: none is silent."""
 
-from __future__ import annotations
-
 import subprocess
 import sys
 from dataclasses import dataclass

@@ -1,7 +1,5 @@
 """Mistakes of programs: each is said at once, and none does something else than it seems to."""
 
-from __future__ import annotations
-
 import subprocess
 import sys
 from dataclasses import replace

@@ -1,7 +1,5 @@
 """An operation in a transaction does what the client's method of the same name does."""
 
-from __future__ import annotations
-
 import inspect
 
 import pytest

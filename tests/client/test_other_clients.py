@@ -1,7 +1,5 @@
 """An asyncio client of etcd against a node in the same Trio program."""
 
-from __future__ import annotations
-
 import asyncio
 
 import aetcd

@@ -1,7 +1,5 @@
 """The clients' spans, as OpenTelemetry's SDK exports them."""
 
-from __future__ import annotations
-
 import asyncio
 import subprocess
 import sys

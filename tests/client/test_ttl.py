@@ -1,7 +1,5 @@
 """`put(…, ttl=…)`: keys that expire at about the same time share a lease."""
 
-from __future__ import annotations
-
 import pytest
 import trio
 

@@ -1,7 +1,5 @@
 """Watches, on every server."""
 
-from __future__ import annotations
-
 from dataclasses import dataclass
 
 import pytest

@@ -1,7 +1,5 @@
 """A server and a python-etcd3 client for the tests of this folder."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 
 import pytest

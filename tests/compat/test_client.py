@@ -1,7 +1,5 @@
 """Calls and errors, above all where python-etcd3 cannot serve as the reference."""
 
-from __future__ import annotations
-
 import inspect
 import io
 import pickle

@@ -3,8 +3,6 @@
 python-etcd3 is installed from the package index into an environment of its own.
 """
 
-from __future__ import annotations
-
 import os
 import subprocess
 import sys

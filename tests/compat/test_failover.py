@@ -1,7 +1,5 @@
 """The client of several endpoints, while members stop."""
 
-from __future__ import annotations
-
 from queue import Queue
 
 import pytest

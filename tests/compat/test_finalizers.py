@@ -1,7 +1,5 @@
 """Calls in `__del__`, wherever the garbage collector runs it."""
 
-from __future__ import annotations
-
 import gc
 import socket
 from functools import partial

@@ -1,7 +1,5 @@
 """`trioetcd util link-etcd3` provides the name `etcd3`, and never hides python-etcd3."""
 
-from __future__ import annotations
-
 import os
 import subprocess
 import sys

@@ -1,7 +1,5 @@
 """Locks: their keys, their leases, and waiting."""
 
-from __future__ import annotations
-
 from concurrent.futures import ThreadPoolExecutor
 from itertools import count
 

@@ -1,7 +1,5 @@
 """What needs a process of its own: `install`, libraries that import etcd3, and forks."""
 
-from __future__ import annotations
-
 import subprocess
 import sys
 

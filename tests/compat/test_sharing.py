@@ -1,7 +1,5 @@
 """Clients share a thread and their connections, and are independent in all other ways."""
 
-from __future__ import annotations
-
 import gc
 import os
 import socket

@@ -1,7 +1,5 @@
 """Watches: options, callbacks, and how they end."""
 
-from __future__ import annotations
-
 import threading
 from queue import Queue
 

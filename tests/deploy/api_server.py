@@ -3,8 +3,6 @@
 No controller runs, so nothing happens to the resources unless a test does it.
 """
 
-from __future__ import annotations
-
 import json
 import ssl
 from base64 import b64decode, b64encode

@@ -1,7 +1,5 @@
 """Runs the programs that the tests of the deployment files drive."""
 
-from __future__ import annotations
-
 import subprocess
 from collections.abc import Iterator
 from contextlib import contextmanager

@@ -4,8 +4,6 @@ A container is process 1, has a read-only root file system, and has the address 
 private network.  Only the given host names resolve.
 """
 
-from __future__ import annotations
-
 import os
 import shlex
 import signal

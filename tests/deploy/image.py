@@ -4,8 +4,6 @@ The tests reach no registry.  The stand-in has this machine's Python from Debian
 that the Containerfile calls, and wheels in place of PyPI.
 """
 
-from __future__ import annotations
-
 import json
 import re
 import shutil

@@ -1,7 +1,5 @@
 """Stands in for the kubelet and the controllers: runs the pods that the API server describes."""
 
-from __future__ import annotations
-
 import os
 import re
 import tempfile

@@ -1,7 +1,5 @@
 """The commands of the hourly backup: which snapshots they delete when no save succeeds."""
 
-from __future__ import annotations
-
 import os
 import re
 import shlex

@@ -1,7 +1,5 @@
 """What the chart renders without a cluster, and which values it refuses."""
 
-from __future__ import annotations
-
 import json
 import re
 import tomllib

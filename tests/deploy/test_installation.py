@@ -6,8 +6,6 @@ sweep runs the real ones; see `tests/machines`.
 The tests share one file, so that one worker builds the image and starts the API server.
 """
 
-from __future__ import annotations
-
 import json
 import os
 import re

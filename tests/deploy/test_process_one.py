@@ -1,7 +1,5 @@
 """As process 1, the entry point and `serve` exit on a SIGTERM that arrives while they start."""
 
-from __future__ import annotations
-
 import os
 import signal
 import subprocess

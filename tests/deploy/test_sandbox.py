@@ -1,7 +1,5 @@
 """The sandbox of the systemd unit: what a member says about a path that it may not write to."""
 
-from __future__ import annotations
-
 import errno
 import re
 import subprocess

@@ -3,8 +3,6 @@
 There are no nodes, so the tests report the state of each pod as a kubelet would.
 """
 
-from __future__ import annotations
-
 import re
 import shutil
 from itertools import count

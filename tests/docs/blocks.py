@@ -15,8 +15,6 @@ What stands behind a block's language says how it is used:
 A `text` block right behind it has the output, with `…` for what differs from run to run.
 """
 
-from __future__ import annotations
-
 import itertools
 import re
 from dataclasses import dataclass

@@ -10,8 +10,6 @@ machine, and are left out.  `#` and a heading name one section of a page.  A sec
 its subsections, or with no heading the part before them.  Needs root and Linux.
 """
 
-from __future__ import annotations
-
 import os
 import re
 import shutil

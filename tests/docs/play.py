@@ -8,8 +8,6 @@ network of their own, in which all default ports are free.  Ends with a tracebac
 names the page's, at the first block that does otherwise than the page says.
 """
 
-from __future__ import annotations
-
 import ast
 import contextlib
 import fcntl

@@ -1,7 +1,5 @@
 """Test cases for alerting rules, in the format of `promtool test rules`."""
 
-from __future__ import annotations
-
 
 def promtool_test(inputs: dict[str, str], minutes: int, firing: dict[str, str]) -> dict:
     expected = [

@@ -1,7 +1,5 @@
 """Terminals that blocks of commands are pasted into."""
 
-from __future__ import annotations
-
 import os
 import signal
 import subprocess

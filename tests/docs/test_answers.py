@@ -1,7 +1,5 @@
 """The manual's answers that are too large for an example on their page."""
 
-from __future__ import annotations
-
 import re
 import subprocess
 import sys

@@ -1,7 +1,5 @@
 """Paths, classes and options that the documents for developers name exist in the source."""
 
-from __future__ import annotations
-
 import re
 from functools import cache
 

@@ -1,7 +1,5 @@
 """Each release in the changelog has what someone who upgrades looks for."""
 
-from __future__ import annotations
-
 import re
 
 from tests.architecture.source import ROOT

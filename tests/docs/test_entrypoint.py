@@ -1,7 +1,5 @@
 """The image's entry point, run as a program: its defaults, and the user that the member gets."""
 
-from __future__ import annotations
-
 import os
 import shutil
 import subprocess
@@ -174,7 +172,7 @@ def test_a_member_serves_as_an_ordinary_user_from_volumes_that_root_has_used(hom
     assert main(["util", "link", str(home), "--force"]) == 0
     try:
         subprocess.run([home / "etcd", "--version"], user=USER, check=True, capture_output=True)
-    except (OSError, subprocess.CalledProcessError):
+    except OSError, subprocess.CalledProcessError:
         pytest.skip("other users cannot read this installation")
     clients = f"http://127.0.0.1:{free_port()}"
     environment = clean_environment(

@@ -1,7 +1,5 @@
 """Every link of the manual leads somewhere."""
 
-from __future__ import annotations
-
 import re
 from functools import cache
 from pathlib import Path

@@ -3,8 +3,6 @@
 Every host and port of a pod becomes a free port of this machine, and every mount a directory.
 """
 
-from __future__ import annotations
-
 import re
 import shlex
 import shutil

@@ -1,7 +1,5 @@
 """Alert rules and dashboard use metrics that a member has, and each rule fires when it should."""
 
-from __future__ import annotations
-
 import json
 import re
 import subprocess

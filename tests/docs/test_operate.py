@@ -1,7 +1,5 @@
 """The operators' pages: their commands are run on three machines, and their messages exist."""
 
-from __future__ import annotations
-
 import ast
 import os
 import re

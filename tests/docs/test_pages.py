@@ -1,7 +1,5 @@
 """Every block of the guides that need only one machine does what the page says."""
 
-from __future__ import annotations
-
 import os
 import re
 import subprocess

@@ -1,7 +1,5 @@
 """The manual's steps change an application's password while the application keeps working."""
 
-from __future__ import annotations
-
 import sys
 from pathlib import Path
 

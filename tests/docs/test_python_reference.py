@@ -1,7 +1,5 @@
 """The reference of the Python interface is what its script writes, and has every public name."""
 
-from __future__ import annotations
-
 from importlib import import_module
 
 import pytest

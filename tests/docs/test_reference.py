@@ -1,7 +1,5 @@
 """The reference of flags and commands is what the code says."""
 
-from __future__ import annotations
-
 import re
 from pathlib import Path
 

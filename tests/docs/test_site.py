@@ -1,7 +1,5 @@
 """The manual builds into a searchable site, and a broken link fails the build."""
 
-from __future__ import annotations
-
 import json
 import re
 import shutil

@@ -6,8 +6,6 @@
 Needs what `machines.py` needs.
 """
 
-from __future__ import annotations
-
 import random
 import sys
 

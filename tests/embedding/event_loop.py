@@ -1,7 +1,5 @@
 """Runs the asyncio programs of the embedding tests."""
 
-from __future__ import annotations
-
 import asyncio
 
 PATIENCE = 60  # seconds

@@ -1,7 +1,5 @@
 """`aio.run_in_trio`: asyncio code on the thread of a Trio program's node."""
 
-from __future__ import annotations
-
 import asyncio
 import sys
 import threading

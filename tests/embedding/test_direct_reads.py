@@ -1,7 +1,5 @@
 """The fast path for reads from a member's thread behaves like the general path."""
 
-from __future__ import annotations
-
 import asyncio
 from concurrent.futures import ThreadPoolExecutor
 from queue import SimpleQueue

@@ -1,7 +1,5 @@
 """In every path that the library takes, `~` is the home directory."""
 
-from __future__ import annotations
-
 import shutil
 from dataclasses import fields, replace
 from pathlib import Path

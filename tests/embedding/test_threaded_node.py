@@ -1,7 +1,5 @@
 """`aio.open_node`, `blocking.open_node` and `testing.serve`: members on threads of their own."""
 
-from __future__ import annotations
-
 import asyncio
 import errno
 import os

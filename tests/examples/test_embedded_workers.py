@@ -1,7 +1,5 @@
 """The application of embedded members, as processes that are killed, wiped, added and taken out."""
 
-from __future__ import annotations
-
 import os
 import shutil
 import signal

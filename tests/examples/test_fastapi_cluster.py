@@ -1,7 +1,5 @@
 """The FastAPI service of three embedded members, with failing items and killed processes."""
 
-from __future__ import annotations
-
 import json
 import os
 import signal

@@ -1,7 +1,5 @@
 """The Flask site under gunicorn, through reloads, kills and outages of a real server."""
 
-from __future__ import annotations
-
 import json
 import logging
 import os

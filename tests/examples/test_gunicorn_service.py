@@ -1,7 +1,5 @@
 """The gunicorn service, preloaded, while its workers are killed."""
 
-from __future__ import annotations
-
 import json
 import os
 import signal

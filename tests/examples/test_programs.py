@@ -1,7 +1,5 @@
 """The programs in examples/: each run as its first lines say, on trioetcd and on Go's etcd."""
 
-from __future__ import annotations
-
 import asyncio
 import json
 import os

@@ -1,7 +1,5 @@
 """Type checkers know what the examples use, as strict as they can be."""
 
-from __future__ import annotations
-
 import json
 import subprocess
 import sys

@@ -1,7 +1,5 @@
 """The worker pool, on trioetcd and on Go's etcd: leaders and workers are lost, no item is."""
 
-from __future__ import annotations
-
 import sys
 from functools import partial
 from pathlib import Path

@@ -5,8 +5,6 @@
 ./scripts/fuzz.sh gateway --replay FILE...   the inputs of findings, without the fuzzer
 """
 
-from __future__ import annotations
-
 import argparse
 import json
 import math

@@ -9,8 +9,6 @@ A target's folder keeps everything that a later run continues from:
     log            libFuzzer's output from the last run
 """
 
-from __future__ import annotations
-
 import gc
 import json
 import os

@@ -1,7 +1,5 @@
 """Gives structure to the fuzzer's inputs, which are plain bytes."""
 
-from __future__ import annotations
-
 import random
 import re
 from collections.abc import Callable, Iterable

@@ -3,8 +3,6 @@
 `python -m tests.fuzz.planted BUG FOLDER` fuzzes with one of them until the first finding.
 """
 
-from __future__ import annotations
-
 import inspect
 import pkgutil
 import sys

@@ -1,7 +1,5 @@
 """Every fuzz target runs briefly with a fixed seed, and the fuzzer notices what it should."""
 
-from __future__ import annotations
-
 import json
 import os
 import subprocess

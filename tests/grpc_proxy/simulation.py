@@ -5,8 +5,6 @@
 A direct watch records the cluster's history, which says what every watcher had to receive.
 """
 
-from __future__ import annotations
-
 import sys
 from collections import deque
 from contextlib import suppress

@@ -1,7 +1,5 @@
 """A watch through the proxy ends with its permission, and the watches of other users go on."""
 
-from __future__ import annotations
-
 import pytest
 import trio
 

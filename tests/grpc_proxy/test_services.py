@@ -1,7 +1,5 @@
 """Forwarding, failover, renewals and discovery, each in a simulated cluster."""
 
-from __future__ import annotations
-
 import json
 
 import pytest

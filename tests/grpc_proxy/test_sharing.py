@@ -1,7 +1,5 @@
 """Responses that a simulated cluster never sends: those of Go's etcd, and of a restored cluster."""
 
-from __future__ import annotations
-
 import pytest
 
 from tests.grpc_proxy.simulation import revisions

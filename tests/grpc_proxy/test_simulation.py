@@ -1,7 +1,5 @@
 """The proxy keeps its guarantees under faults, and the simulation notices when it does not."""
 
-from __future__ import annotations
-
 import inspect
 import textwrap
 from types import CodeType

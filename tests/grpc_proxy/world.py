@@ -1,7 +1,5 @@
 """A simulated cluster with a proxy in front of it, and clients that neither retry nor resume."""
 
-from __future__ import annotations
-
 from collections.abc import AsyncIterator, Awaitable, Callable
 from contextlib import asynccontextmanager
 from functools import partial

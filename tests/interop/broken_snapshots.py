@@ -4,8 +4,6 @@ One whose digest tells of it is refused, and so is one cut short.  With a digest
 can tell a changed value from a true one: the file is refused or restored, and nothing else happens.
 """
 
-from __future__ import annotations
-
 import io
 import random
 import shutil

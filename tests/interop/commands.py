@@ -4,8 +4,6 @@ Two servers that were started with the same flags and asked the same must print 
 lease ids, remaining times and what says how a server is made are replaced.
 """
 
-from __future__ import annotations
-
 import re
 import subprocess
 import threading

@@ -8,8 +8,6 @@ revision.  After each restart the whole history since the last one is read as a 
 - no revision is below one that any client has seen.
 """
 
-from __future__ import annotations
-
 import threading
 from collections.abc import Iterable
 from dataclasses import dataclass, field

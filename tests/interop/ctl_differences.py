@@ -1,7 +1,5 @@
 """Where `trioetcd ctl` differs from etcdctl, and why."""
 
-from __future__ import annotations
-
 import re
 from typing import NamedTuple
 

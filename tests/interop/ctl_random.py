@@ -3,8 +3,6 @@
 What is typed is right, or has one mistake: of two, either program may speak of another one.
 """
 
-from __future__ import annotations
-
 import shlex
 from collections.abc import Iterator, Sequence
 from random import Random

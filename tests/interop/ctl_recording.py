@@ -3,8 +3,6 @@
 The server here always gives the same responses, so the output is compared byte for byte.
 """
 
-from __future__ import annotations
-
 import json
 import re
 import subprocess

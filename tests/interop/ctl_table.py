@@ -1,7 +1,5 @@
 """What two programs print, command by command: the same, or why not."""
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Callable, Sequence
 from concurrent.futures import ThreadPoolExecutor

@@ -3,8 +3,6 @@
 What a run makes up by itself is replaced, by the masks that are named here and nothing else.
 """
 
-from __future__ import annotations
-
 import re
 import shlex
 import subprocess

@@ -5,8 +5,6 @@ PORT for another one's, ADDRESS for the server's, HOME for a directory; quotes a
 Commands follow one another on the same server.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass, field
 

@@ -6,8 +6,6 @@ A missing program skips the test, or fails it in CI.
 its `etcdctl` and `etcdutl` next to it.  They are known by the version that they report.
 """
 
-from __future__ import annotations
-
 import os
 import re
 import subprocess
@@ -61,7 +59,7 @@ def _release_of(path: Path, name: str) -> str | None:
     command = [str(path), "version" if name != "etcd" else "--version"]
     try:
         found = subprocess.run(command, capture_output=True, text=True, timeout=VERSION_SECONDS)
-    except (OSError, subprocess.TimeoutExpired):
+    except OSError, subprocess.TimeoutExpired:
         return None
     match = re.search(rf"^{name} version: (\d+\.\d+\.\d+)", found.stdout.lower(), re.MULTILINE)
     return match[1] if match else None

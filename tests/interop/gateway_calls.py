@@ -1,7 +1,5 @@
 """Sends requests to the JSON gateway, and makes the responses of two servers comparable."""
 
-from __future__ import annotations
-
 import base64
 import http.client
 from typing import Any

@@ -3,8 +3,6 @@
 python -m tests.interop.h2_alone serve ...
 """
 
-from __future__ import annotations
-
 from dataclasses import replace
 
 KIND = "module:tests.interop.h2_alone"  # see `serve_command`

@@ -1,7 +1,5 @@
 """Joins members to a cluster of real processes, and replaces one of them."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 from tests.interop.processes import Server, running

@@ -11,8 +11,6 @@ Prints a line for each step, and etcd's latency as the API server measures it.  
 step does not finish, or if what the API server knows from its watches is not what etcd holds.
 """
 
-from __future__ import annotations
-
 import argparse
 import json
 import re

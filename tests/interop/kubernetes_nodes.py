@@ -3,8 +3,6 @@
 The nodes report that they are ready, mark their pods as running, and remove the deleted pods.
 """
 
-from __future__ import annotations
-
 import json
 import threading
 from collections.abc import Callable, Sequence

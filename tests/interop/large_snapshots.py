@@ -5,8 +5,6 @@ Deletions and compactions after the start make Go's bbolt take apart the trees t
 here.
 """
 
-from __future__ import annotations
-
 import random
 import time
 from collections.abc import Callable

@@ -1,7 +1,5 @@
 """For scripts in which something happens to processes, and all is to be well again in time."""
 
-from __future__ import annotations
-
 import subprocess
 import time
 from collections.abc import Callable
@@ -29,7 +27,7 @@ def until(what: str, holds: Callable[[], bool], most: float, logs: Callable[[], 
     def holds_yet() -> bool:
         try:
             return holds()
-        except (OSError, subprocess.SubprocessError, ValueError, KeyError):
+        except OSError, subprocess.SubprocessError, ValueError, KeyError:
             return False  # a process is down
 
     began = time.monotonic()

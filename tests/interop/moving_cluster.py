@@ -7,8 +7,6 @@ with moving_cluster(["etcd-3.5.1"] * 3, tmp_path) as (cluster, load):
     assert not load.lost()
 """
 
-from __future__ import annotations
-
 import json
 import subprocess
 import threading
@@ -249,7 +247,7 @@ class Puts:
                         self.acknowledged.append(number)
                         self.is_under_way.set()
                         time.sleep(0.002)
-            except (EtcdError, OSError):
+            except EtcdError, OSError:
                 pass  # the next number, with another client
 
     def start(self) -> None:

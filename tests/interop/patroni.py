@@ -10,8 +10,6 @@ it runs as the user `postgres`.  Prints a line for each misfortune; exits with 1
 over, or if a row that was committed is missing.
 """
 
-from __future__ import annotations
-
 import argparse
 import json
 import os

@@ -8,8 +8,6 @@
 Members of both kinds say in the head of a request who calls.
 """
 
-from __future__ import annotations
-
 import re
 import socket
 import threading

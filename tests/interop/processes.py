@@ -11,8 +11,6 @@
 A server is ready when its log says so: nothing sleeps, nothing polls.
 """
 
-from __future__ import annotations
-
 import os
 import shutil
 import signal

@@ -1,7 +1,5 @@
 """A gRPC proxy in a process of its own: trioetcd's, or that of a release of Go's etcd."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from contextlib import contextmanager
 from pathlib import Path

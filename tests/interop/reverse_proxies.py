@@ -1,7 +1,5 @@
 """Configurations of nginx and HAProxy in front of a server."""
 
-from __future__ import annotations
-
 NGINX = """
 daemon off; pid nginx.pid; events {{}}
 http {{

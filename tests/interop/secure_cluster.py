@@ -4,8 +4,6 @@ The certificate's name is not a user, so clients need the password.  Each member
 without TLS, where the harness looks at it.
 """
 
-from __future__ import annotations
-
 from collections.abc import AsyncIterator
 from contextlib import AbstractAsyncContextManager, asynccontextmanager
 from dataclasses import dataclass

@@ -1,7 +1,5 @@
 """A server that speaks TLS with its clients, on a free port."""
 
-from __future__ import annotations
-
 import subprocess
 from collections.abc import Sequence
 from pathlib import Path

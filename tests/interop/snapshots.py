@@ -1,7 +1,5 @@
 """A server with something of everything, its snapshot, and what a server restored from it says."""
 
-from __future__ import annotations
-
 import json
 import shutil
 import subprocess

@@ -3,8 +3,6 @@
 3.5.1 lets more people in than releases do since; every call of which that is so is named here.
 """
 
-from __future__ import annotations
-
 from pathlib import Path
 
 from google.protobuf.message import Message

@@ -4,8 +4,6 @@ Each test runs with the fast path and without, and checks that the frames which 
 really arrived.
 """
 
-from __future__ import annotations
-
 import random
 import signal
 from collections import Counter

@@ -1,7 +1,5 @@
 """kill -9 under eight concurrent writers, with fsync enabled."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 import pytest

@@ -1,7 +1,5 @@
 """`trioetcd ctl` prints what etcdctl prints, and ends with the same status."""
 
-from __future__ import annotations
-
 import re
 import shlex
 from pathlib import Path

@@ -1,7 +1,5 @@
 """`trioetcd ctl` and etcdctl at a cluster of three, one of whose members then goes."""
 
-from __future__ import annotations
-
 import re
 from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path

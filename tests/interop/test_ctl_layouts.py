@@ -1,7 +1,5 @@
 """With `--layout`, or under the name etcdctl, ctl prints what etcdctl 3.6.14 and 3.7.1 print."""
 
-from __future__ import annotations
-
 import json
 from io import BytesIO
 

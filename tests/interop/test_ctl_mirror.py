@@ -1,7 +1,5 @@
 """`trioetcd ctl make-mirror` from Go's etcd to trioetcd and back, also over TLS and with a user."""
 
-from __future__ import annotations
-
 import subprocess
 import sys
 import threading

@@ -1,7 +1,5 @@
 """Signals and terminals: `trioetcd ctl` and etcdctl as processes, which must do the same."""
 
-from __future__ import annotations
-
 import os
 import pty
 import re

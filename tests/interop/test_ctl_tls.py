@@ -1,7 +1,5 @@
 """`trioetcd ctl` and etcdctl at a server that asks for certificates."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterator
 

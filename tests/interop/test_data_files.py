@@ -1,7 +1,5 @@
 """Real etcd and trioetcd meet in each other's data directories."""
 
-from __future__ import annotations
-
 import json
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import ExitStack

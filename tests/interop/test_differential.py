@@ -3,8 +3,6 @@
 The long form is scripts/differential.py, which also replays a seed that failed here.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from pathlib import Path
 

@@ -1,7 +1,5 @@
 """trioetcd and Go's etcd agree on who may what, and say it in the same words and pages."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 import pytest

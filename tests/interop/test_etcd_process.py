@@ -1,7 +1,5 @@
 """The oracle itself: every version of Go's etcd starts, responds and survives kill -9."""
 
-from __future__ import annotations
-
 from functools import partial
 from pathlib import Path
 

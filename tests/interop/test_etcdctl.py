@@ -4,8 +4,6 @@ Both are started with the same flags except for their ports, over TLS. Both are 
 commands, and everything printed is the same.
 """
 
-from __future__ import annotations
-
 import json
 from dataclasses import replace
 from pathlib import Path

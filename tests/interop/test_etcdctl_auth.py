@@ -4,8 +4,6 @@ trioetcd and the etcd that the client comes with are given the same commands, ev
 of `user`, `role` and `auth`; where a newer rule holds here, that is said apart.
 """
 
-from __future__ import annotations
-
 import json
 import re
 import subprocess

@@ -4,8 +4,6 @@ The limit is one on the size of a file, which needs no rights and no file system
 kernel refuses the same writes, in the middle of a file, with another errno.
 """
 
-from __future__ import annotations
-
 from pathlib import Path
 
 from tests.interop.differential.clients import Client

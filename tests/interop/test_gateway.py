@@ -1,7 +1,5 @@
 """The JSON gateway beside real etcd's: the same body gets the same status and the same JSON."""
 
-from __future__ import annotations
-
 import http.client
 import json
 import random

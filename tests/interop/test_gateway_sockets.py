@@ -1,7 +1,5 @@
 """WebSockets at the gateway, and how its streams end, beside real etcd."""
 
-from __future__ import annotations
-
 import json
 from collections.abc import Iterator
 from pathlib import Path

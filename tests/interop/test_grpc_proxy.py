@@ -1,7 +1,5 @@
 """The gRPC proxy as a process: with Go's etcdctl, and in front of trioetcd and of Go's etcd."""
 
-from __future__ import annotations
-
 import random
 import re
 import shutil

@@ -1,7 +1,5 @@
 """`serve --join` and `member add --auto-promote` in clusters that have members of Go's etcd."""
 
-from __future__ import annotations
-
 import json
 import subprocess
 import sys

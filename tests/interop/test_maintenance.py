@@ -1,7 +1,5 @@
 """Maintenance of three members and a learner by etcdctl: it prints what it prints of Go's etcd."""
 
-from __future__ import annotations
-
 import base64
 import json
 import re

@@ -1,7 +1,5 @@
 """Members of etcd and of trioetcd in one cluster, as it is while a cluster moves."""
 
-from __future__ import annotations
-
 import json
 from collections import Counter
 from collections.abc import Iterator

@@ -4,8 +4,6 @@ Each cluster has two members of one etcd release and one of trioetcd.  The table
 kind as leader, without and with authentication.
 """
 
-from __future__ import annotations
-
 import random
 from collections.abc import AsyncIterator, Iterator
 from contextlib import asynccontextmanager

@@ -1,7 +1,5 @@
 """Entries that releases of etcd treat differently do the same on all members of a mixed cluster."""
 
-from __future__ import annotations
-
 import random
 from collections.abc import Iterator
 from pathlib import Path

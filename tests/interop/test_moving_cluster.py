@@ -1,8 +1,6 @@
 """A cluster of Go's etcd becomes one of trioetcd and goes back, member by member, while clients
 write."""
 
-from __future__ import annotations
-
 from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 

@@ -1,7 +1,5 @@
 """The members of a cluster change their program, one by one, and keep their ids and their data."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 import pytest

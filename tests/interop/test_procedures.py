@@ -1,7 +1,5 @@
 """The scenarios of `tests/managers` end equally well on real processes of trioetcd and of etcd."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 import pytest

@@ -1,7 +1,5 @@
 """The harness itself: every kind of server starts, answers, survives kill -9, and ends."""
 
-from __future__ import annotations
-
 import signal
 from pathlib import Path
 

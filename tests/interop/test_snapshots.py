@@ -1,7 +1,5 @@
 """Snapshots go from trioetcd to Go's etcd and back; every tool says the same of them."""
 
-from __future__ import annotations
-
 import json
 from concurrent.futures import ThreadPoolExecutor
 from hashlib import sha256

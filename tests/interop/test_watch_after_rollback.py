@@ -1,7 +1,5 @@
 """The watches of every Python client notice that a real server has gone back behind them."""
 
-from __future__ import annotations
-
 import shutil
 from queue import SimpleQueue
 

@@ -1,7 +1,5 @@
 """Three servers that make a cluster, each of which can be started, killed and looked at."""
 
-from __future__ import annotations
-
 import json
 import time
 from collections.abc import Iterator, Sequence

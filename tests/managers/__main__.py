@@ -4,8 +4,6 @@ Each scenario runs with and without peer TLS.  To compare with a release of Go's
 program in TRIOETCD_EXTRA_ETCD, and pass for example `--server etcd-3.7.1`.
 """
 
-from __future__ import annotations
-
 import argparse
 import sys
 import tempfile

@@ -1,7 +1,5 @@
 """The calls that managers make, and the check that a cluster has ended well."""
 
-from __future__ import annotations
-
 from collections.abc import Awaitable, Callable, Sequence
 from itertools import count
 from typing import Any, NamedTuple, TypeVar

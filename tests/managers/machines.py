@@ -5,8 +5,6 @@ that concern a member's identity and its peers, and leaves out those that its ma
 The driver adds the data directory, the client URLs and the certificates.
 """
 
-from __future__ import annotations
-
 from abc import ABC, abstractmethod
 from collections.abc import Mapping
 from contextlib import AbstractAsyncContextManager

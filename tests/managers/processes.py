@@ -4,8 +4,6 @@ All machines share the loopback interface, and differ in their ports.  So a free
 the 2380 of the default peer URL, at which some other program could listen.
 """
 
-from __future__ import annotations
-
 import random
 import shutil
 import subprocess

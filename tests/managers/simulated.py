@@ -1,7 +1,5 @@
 """The driver that runs a scenario in the simulator."""
 
-from __future__ import annotations
-
 from contextlib import AbstractAsyncContextManager
 from itertools import count
 from pathlib import Path

@@ -1,7 +1,5 @@
 """The managers' scenarios end well in the simulator, and the manual lists them."""
 
-from __future__ import annotations
-
 import re
 
 import pytest

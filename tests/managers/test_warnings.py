@@ -1,7 +1,5 @@
 """Members that omit the advertised URL cause a warning only if their listed URL stays silent."""
 
-from __future__ import annotations
-
 import pytest
 import trio
 

@@ -8,8 +8,6 @@
 The exit status is 1 if a mutant survives, and 3 if the time has run out.
 """
 
-from __future__ import annotations
-
 import argparse
 import hashlib
 import json

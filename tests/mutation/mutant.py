@@ -1,7 +1,5 @@
 """One change to one function: its name, and how it is put into a running process."""
 
-from __future__ import annotations
-
 import gc
 import re
 from collections import Counter

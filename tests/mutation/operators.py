@@ -1,7 +1,5 @@
 """Makes the mutants of a module's functions, with mutmut's operators and with three of our own."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from itertools import accumulate
 

@@ -1,7 +1,5 @@
 """A pytest plugin that collects an area's tests once, and then forks a process for each mutant."""
 
-from __future__ import annotations
-
 import gc
 import json
 import multiprocessing

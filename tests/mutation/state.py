@@ -1,7 +1,5 @@
 """The files with which a run resumes: its results, and what is slow to compute."""
 
-from __future__ import annotations
-
 import hashlib
 import json
 from collections.abc import Iterable

@@ -7,8 +7,6 @@ CPU time the server took for one.
 Needs h2load (Debian: nghttp2-client).
 """
 
-from __future__ import annotations
-
 import os
 import re
 import subprocess

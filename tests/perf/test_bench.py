@@ -1,7 +1,5 @@
 """scripts/bench.py starts the servers that are installed, or those that are named."""
 
-from __future__ import annotations
-
 import platform
 import sys
 from pathlib import Path

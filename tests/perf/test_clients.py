@@ -1,7 +1,5 @@
 """`scripts/bench.py clients` runs every client, and prints each ratio the right way round."""
 
-from __future__ import annotations
-
 import pytest
 
 from scripts.bench.clients.compare import Load, Row, main, report, rows

@@ -1,7 +1,5 @@
 """scripts/bench/cpu/parts.py divides CPU time completely, among parts that exist."""
 
-from __future__ import annotations
-
 import ast
 import os
 import sys

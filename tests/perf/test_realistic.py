@@ -1,7 +1,5 @@
 """`scripts/bench.py realistic` parses its loads, and prints ratios to the first server."""
 
-from __future__ import annotations
-
 import re
 import socket
 import time

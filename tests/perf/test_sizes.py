@@ -1,7 +1,5 @@
 """`bench.py sizes` marks the rows that cost too much."""
 
-from __future__ import annotations
-
 import pytest
 
 from scripts.bench.sizes.compare import Result, Used, mark

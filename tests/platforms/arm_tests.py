@@ -1,7 +1,5 @@
 """Members on 64-bit ARM, under QEMU. Only the sweep runs this file, after scripts/arm.sh."""
 
-from __future__ import annotations
-
 import signal
 from random import Random
 

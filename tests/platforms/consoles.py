@@ -1,7 +1,5 @@
 """Sends Ctrl-C to a process. On Windows it goes to a console, so the process needs its own."""
 
-from __future__ import annotations
-
 import signal
 import subprocess
 import sys

@@ -5,8 +5,6 @@
 runs a module that way.  Trio gets its event loop for macOS, and the standard library stays Linux's.
 """
 
-from __future__ import annotations
-
 import builtins
 import fcntl
 import os

@@ -1,7 +1,5 @@
 """The tests that look at the disguise, under which test_platforms.py runs them."""
 
-from __future__ import annotations
-
 import asyncio
 
 import trioetcd

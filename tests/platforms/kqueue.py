@@ -1,7 +1,5 @@
 """Lets Trio's event loop for macOS run on Linux, on the part of kqueue(2) that sockets need."""
 
-from __future__ import annotations
-
 import select
 import threading
 from types import SimpleNamespace

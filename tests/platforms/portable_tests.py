@@ -3,8 +3,6 @@
 They run under Wine, in a process that is disguised as macOS, and in a GitHub workflow.
 """
 
-from __future__ import annotations
-
 import asyncio
 import importlib
 import pkgutil

@@ -1,7 +1,5 @@
 """trioetcd on macOS, as far as Linux can show it: without the names that macOS lacks."""
 
-from __future__ import annotations
-
 import errno
 import os
 import signal

@@ -1,7 +1,5 @@
 """A pytest plugin for Windows: it says which tests apply there, and why the others do not."""
 
-from __future__ import annotations
-
 import re
 
 import pytest

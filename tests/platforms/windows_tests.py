@@ -3,8 +3,6 @@
 Only `./scripts/windows.sh -m pytest` can run this file.
 """
 
-from __future__ import annotations
-
 import json
 import locale
 import os

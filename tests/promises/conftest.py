@@ -1,7 +1,5 @@
 """The source of earlier releases, which is unpacked and compiled once for all tests of a run."""
 
-from __future__ import annotations
-
 import compileall
 import fcntl
 from pathlib import Path

@@ -1,7 +1,5 @@
 """The released commits, and their files from git's history."""
 
-from __future__ import annotations
-
 import shutil
 import subprocess
 from pathlib import Path

@@ -6,8 +6,6 @@ writes the record `interface.json` from the last release's manual.  Run it after
 to `history.py`, and after a change to `REMOVED`.
 """
 
-from __future__ import annotations
-
 import ast
 import json
 import pkgutil
@@ -58,7 +56,7 @@ def exists(name: str) -> bool:
     """Whether today's package has this dotted name."""
     try:
         pkgutil.resolve_name(name)
-    except (AttributeError, ImportError):
+    except AttributeError, ImportError:
         return False
     return True
 

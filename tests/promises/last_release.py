@@ -5,8 +5,6 @@ users' programs still work.  The released tests can.  If one of them fails, a pr
 unless one of the lists below explains it.  Review them when a release is added.
 """
 
-from __future__ import annotations
-
 import shutil
 import sys
 from itertools import chain

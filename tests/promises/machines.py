@@ -1,7 +1,5 @@
 """Real servers whose flags a test edits between their startups, driven by Go's etcdctl."""
 
-from __future__ import annotations
-
 import json
 import shutil
 import time

@@ -1,7 +1,5 @@
 """Replaces a running member with another release, and observes the member."""
 
-from __future__ import annotations
-
 import signal
 from contextlib import AbstractAsyncContextManager
 

@@ -3,8 +3,6 @@
 A program that fails here shows a break, unless CHANGELOG.md lists it as deliberate.
 """
 
-from __future__ import annotations
-
 import re
 import shutil
 import subprocess

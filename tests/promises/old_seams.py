@@ -4,8 +4,6 @@ Those tests pass each seam as a keyword argument, and find a member's parts on t
 The manual showed neither.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from functools import wraps
 from typing import Any

@@ -1,7 +1,5 @@
 """An abbreviation of a command keeps the meaning that it had in any release."""
 
-from __future__ import annotations
-
 import json
 from collections.abc import Iterator
 

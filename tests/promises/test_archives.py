@@ -1,7 +1,5 @@
 """Backup archives of earlier releases restore, and this release continues their histories."""
 
-from __future__ import annotations
-
 import json
 import subprocess
 from collections.abc import Iterator

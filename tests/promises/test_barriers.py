@@ -1,7 +1,5 @@
 """Programs of the last release and of this one meet at the same barriers."""
 
-from __future__ import annotations
-
 import subprocess
 import sys
 from contextlib import ExitStack, contextmanager

@@ -1,7 +1,5 @@
 """A member that 0.6.0 has stopped because of a clone serves again with all its data."""
 
-from __future__ import annotations
-
 from contextlib import closing
 from pathlib import Path
 

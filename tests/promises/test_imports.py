@@ -1,7 +1,5 @@
 """Imports continue after those of earlier releases, and the last release continues after them."""
 
-from __future__ import annotations
-
 import subprocess
 import sys
 from pathlib import Path

@@ -3,9 +3,10 @@
 Today's reference is generated from the code, and `tests/docs` checks that it is up to date.
 """
 
-from __future__ import annotations
-
+import inspect
 import json
+import pkgutil
+from contextlib import suppress
 
 import pytest
 
@@ -48,6 +49,27 @@ def test_every_call_and_command_accepts_its_documented_arguments(today):
             assert set(before) <= set(today[name]), name
         else:
             assert broken(before, today[name]) == [], name
+
+
+def test_programs_can_inspect_every_documented_signature(today):
+    """Decorators and frameworks do that.  Quote a type that is imported under TYPE_CHECKING."""
+    failed = set()
+    for function in functions_of(name for name in today if " " not in name and exists(name)):
+        try:
+            with suppress(ValueError):  # a built-in function without a signature
+                inspect.signature(function)
+        except NameError as error:
+            failed.add(f"{function.__module__}.{function.__qualname__}: {error}")
+    assert failed == set()
+
+
+def functions_of(names):
+    """The functions and classes with these dotted names, and the classes' public methods."""
+    for thing in filter(callable, map(pkgutil.resolve_name, names)):
+        yield thing
+        if inspect.isclass(thing):
+            methods = inspect.getmembers(thing, inspect.isfunction)
+            yield from (one for name, one in methods if name[0] != "_" or name[-1] == "_")
 
 
 async def test_a_node_has_only_the_documented_attributes(today):

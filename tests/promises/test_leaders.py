@@ -1,7 +1,5 @@
 """Leaders of the last release and the jobs of `run_as_leader` share an election."""
 
-from __future__ import annotations
-
 import subprocess
 import sys
 import time

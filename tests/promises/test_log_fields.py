@@ -4,8 +4,6 @@ A member skips the fields that its release does not know.  In a cluster of mixed
 with a new field would therefore have different effects on different members.
 """
 
-from __future__ import annotations
-
 import json
 from pathlib import Path
 

@@ -1,7 +1,5 @@
 """The examples of the last release still pass the tests that they were released with."""
 
-from __future__ import annotations
-
 import pytest
 
 from tests.promises.old_programs import run_released_programs

@@ -1,7 +1,5 @@
 """The programs in the last release's manual still print what that manual says."""
 
-from __future__ import annotations
-
 import pytest
 
 from tests.promises.old_programs import run_released_programs

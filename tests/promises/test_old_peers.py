@@ -1,7 +1,5 @@
 """Members of 0.8 and earlier are refused as peers, and the advice in that refusal works."""
 
-from __future__ import annotations
-
 import signal
 from pathlib import Path
 

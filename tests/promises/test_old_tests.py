@@ -3,8 +3,6 @@
 `last_release.py` says what to do if one of them fails.
 """
 
-from __future__ import annotations
-
 from functools import partial
 
 import pytest

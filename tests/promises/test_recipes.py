@@ -1,7 +1,5 @@
 """Workers of the last release and of this one share queues, schedules and locks."""
 
-from __future__ import annotations
-
 import json
 import subprocess
 import sys

@@ -3,8 +3,6 @@
 The source of each release comes from the repository, and runs with today's dependencies.
 """
 
-from __future__ import annotations
-
 import json
 from pathlib import Path
 from urllib.request import urlopen

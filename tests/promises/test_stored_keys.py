@@ -1,7 +1,5 @@
 """The recipes read the keys that the recipes of every release have stored."""
 
-from __future__ import annotations
-
 import subprocess
 import sys
 from functools import partial

@@ -3,8 +3,6 @@
 A key file that gave another key would make its archive unreadable.
 """
 
-from __future__ import annotations
-
 import codecs
 import random
 import runpy

@@ -1,7 +1,5 @@
 """The audit log: a line a call, and never a value."""
 
-from __future__ import annotations
-
 import errno
 import json
 import os

@@ -1,7 +1,5 @@
 """What changes about users and roles is one line in the log of every member."""
 
-from __future__ import annotations
-
 from tests.seams import open_node
 from tests.server.node.caller import Caller
 from tests.wire.ports import LinesLog

@@ -1,7 +1,5 @@
 """Operators and tools look in a member's log for what happens to its cluster."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 import pytest

@@ -1,7 +1,5 @@
 """Python's garbage collector in a member's process."""
 
-from __future__ import annotations
-
 import gc
 from types import SimpleNamespace
 

@@ -1,7 +1,5 @@
 """Large values come and go without the system's help."""
 
-from __future__ import annotations
-
 import platform
 import subprocess
 import sys

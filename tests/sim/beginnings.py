@@ -1,7 +1,5 @@
 """Features that change how a cluster comes into being.  Clients write from the first moment."""
 
-from __future__ import annotations
-
 from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager
 from dataclasses import replace

@@ -8,8 +8,6 @@ end no client that died may have left anything behind: compaction removes what i
 lists are answered.  Every list must be exact, and the checks of `final_checks` must pass.
 """
 
-from __future__ import annotations
-
 import random
 from collections.abc import Sequence
 from contextlib import AsyncExitStack

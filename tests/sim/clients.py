@@ -1,7 +1,5 @@
 """Reads and writes a simulated cluster through the public client."""
 
-from __future__ import annotations
-
 from contextlib import AbstractAsyncContextManager
 
 from tests.seams import open_client

@@ -5,8 +5,6 @@ network's segments spends two more on each arrival.  This clock jumps and delive
 when Trio asks how long it may sleep.
 """
 
-from __future__ import annotations
-
 import math
 from collections.abc import Callable
 

@@ -11,8 +11,6 @@ For example:
         run_scenario(7, play, members=3)
 """
 
-from __future__ import annotations
-
 import gc
 import logging
 import math

@@ -1,7 +1,5 @@
 """A member's thread for the log or for the database, in simulated time."""
 
-from __future__ import annotations
-
 import random
 from collections.abc import Callable
 from functools import partial

@@ -7,8 +7,6 @@ is compared outside the store: all must read one founding mark, and no period ma
 With an even seed a majority always has its data, and then all must serve in the end.
 """
 
-from __future__ import annotations
-
 import logging
 import random
 import sys

@@ -4,8 +4,6 @@ Each needs the cluster for itself, either because it sets the history back, or b
 holds only if there is no other fault.  A seed therefore has at most one of them.
 """
 
-from __future__ import annotations
-
 import random
 from dataclasses import replace
 

@@ -1,7 +1,5 @@
 """The interface through which a simulation runs a feature's settings, clients and checks."""
 
-from __future__ import annotations
-
 import random
 from collections.abc import Callable
 from contextlib import ExitStack

@@ -4,8 +4,6 @@ A feature counts its `uses` from what members did or clients were told, so that 
 switched on and never had anything to do is not reported as tested.
 """
 
-from __future__ import annotations
-
 from contextlib import nullcontext, suppress
 from dataclasses import replace
 from functools import partial

@@ -1,7 +1,5 @@
 """Joins members to a simulated cluster, and observes the outcome."""
 
-from __future__ import annotations
-
 from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager, suppress
 from dataclasses import replace

@@ -1,7 +1,5 @@
 """A simulated member with all the faults that the tests of trioetcd cause."""
 
-from __future__ import annotations
-
 import random
 from contextlib import AbstractAsyncContextManager
 from pathlib import Path

@@ -1,7 +1,5 @@
 """The peer port of a simulated member as `serve` sets it up: with TLS, and with its own URLs."""
 
-from __future__ import annotations
-
 import datetime
 import tempfile
 from collections.abc import AsyncIterator, Sequence

@@ -11,8 +11,6 @@ long.  They see the later time on the clock, and the network uses it when they s
 Source: trio/_core/_run.py (Runner.reschedule, Deadlines.expire, unrolled_run).
 """
 
-from __future__ import annotations
-
 import heapq
 from collections.abc import Callable, Iterator
 from contextlib import ExitStack, contextmanager

@@ -6,8 +6,6 @@ loses power, the model decides what survives, and the real files are rewritten t
 files are not in the model: a commit is atomic and durable, so they survive as they are.
 """
 
-from __future__ import annotations
-
 import os
 import random
 import shutil

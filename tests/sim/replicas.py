@@ -1,7 +1,5 @@
 """Starts read replicas of a simulated cluster."""
 
-from __future__ import annotations
-
 from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager
 from functools import partial

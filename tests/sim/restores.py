@@ -1,7 +1,5 @@
 """`snapshot save` and `snapshot restore` for simulated members."""
 
-from __future__ import annotations
-
 import shutil
 from contextlib import nullcontext
 from functools import partial

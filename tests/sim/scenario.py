@@ -12,8 +12,6 @@ The exceptions in docs/guarantees.md are left out, and so are these cases:
 - restores from a snapshot or a backup, and `--force-new-cluster`; see `tests/sim/operators`.
 """
 
-from __future__ import annotations
-
 import random
 from dataclasses import dataclass, replace
 

@@ -16,8 +16,6 @@ The seed chooses features and faults (`scenario.py`).  A run has three phases:
    (`checks/final_checks.py`) and those of each feature (`features.py`).
 """
 
-from __future__ import annotations
-
 import random
 from collections import Counter
 from contextlib import AsyncExitStack, ExitStack

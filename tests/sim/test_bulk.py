@@ -1,7 +1,5 @@
 """Seeds of bulk simulations, a few of the thousands that `scripts/simulate.py --bulk` runs."""
 
-from __future__ import annotations
-
 import pytest
 
 from tests.sim.bulk import Bulk, simulate_bulk

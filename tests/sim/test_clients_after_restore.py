@@ -1,7 +1,5 @@
 """What clients remember of a cluster that is restored or forced: tokens, and watches' positions."""
 
-from __future__ import annotations
-
 import pytest
 import trio
 

@@ -3,8 +3,6 @@
 The promises about shared time and slow readers are counted in tests/server/api/pipeline.
 """
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Awaitable, Callable
 from contextlib import AsyncExitStack

@@ -1,7 +1,5 @@
 """A sample of the simulation of embedded members; `python -m tests.sim.embedded` runs more."""
 
-from __future__ import annotations
-
 import pytest
 
 from tests.sim.embedded import run

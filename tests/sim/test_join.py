@@ -1,7 +1,5 @@
 """Members that join with `join` and `replace`, or are promoted automatically, under faults."""
 
-from __future__ import annotations
-
 import math
 import os.path
 import re

@@ -1,7 +1,5 @@
 """The crash of the leader's process, on a machine that keeps running.  Times are simulated."""
 
-from __future__ import annotations
-
 from collections.abc import Awaitable, Callable
 from dataclasses import replace
 

@@ -1,7 +1,5 @@
 """Mistakes of an operator that must not leave two groups of members serving."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 
 import pytest

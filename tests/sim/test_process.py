@@ -1,7 +1,5 @@
 """A process that is paused: what it misses, what waits for it, what it finds."""
 
-from __future__ import annotations
-
 from collections.abc import Awaitable, Callable
 
 import trio

@@ -1,7 +1,5 @@
 """Members with a damaged database repair themselves, whatever crashes meanwhile."""
 
-from __future__ import annotations
-
 from copy import deepcopy
 from dataclasses import replace
 from itertools import count

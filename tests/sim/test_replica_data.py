@@ -1,7 +1,5 @@
 """Read replicas: when they keep their data, give them up, or begin a cluster with them."""
 
-from __future__ import annotations
-
 import math
 from copy import deepcopy
 from dataclasses import replace

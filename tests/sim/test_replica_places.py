@@ -1,7 +1,5 @@
 """Read replicas: how they join, replace each other, and leave."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 from unittest.mock import Mock
 

@@ -1,7 +1,5 @@
 """Read replicas: what they serve, and that no voter depends on them."""
 
-from __future__ import annotations
-
 import re
 from contextlib import AsyncExitStack
 from dataclasses import replace

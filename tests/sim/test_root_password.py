@@ -1,7 +1,5 @@
 """A member with a root password serves no anonymous client, and changes no existing cluster."""
 
-from __future__ import annotations
-
 from collections.abc import AsyncIterator, Awaitable, Callable
 from contextlib import asynccontextmanager, suppress
 from dataclasses import replace

@@ -1,7 +1,5 @@
 """Scenarios with specific faults in a cluster of three members."""
 
-from __future__ import annotations
-
 from functools import partial
 from statistics import median
 

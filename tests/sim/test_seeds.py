@@ -3,8 +3,6 @@
 `python scripts/simulate.py --seed N --trace` shows what happens in one of them.
 """
 
-from __future__ import annotations
-
 import pytest
 
 from tests.sim.faults import FAULTS

@@ -1,7 +1,5 @@
 """The simulator itself: the same seed is the same run, and a broken server is detected."""
 
-from __future__ import annotations
-
 import os
 import subprocess
 import sys

@@ -1,7 +1,5 @@
 """Slow links and disks delay calls, but fail none, up to the largest election timeout."""
 
-from __future__ import annotations
-
 import pytest
 import trio
 

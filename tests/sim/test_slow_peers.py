@@ -1,7 +1,5 @@
 """Members start, join, agree on a version and get snapshots, however slow their links and disks."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 from itertools import permutations
 

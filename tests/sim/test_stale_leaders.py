@@ -1,7 +1,5 @@
 """A leader gives no response from state that is older than what a client was told elsewhere."""
 
-from __future__ import annotations
-
 from contextlib import suppress
 
 import pytest

@@ -1,7 +1,5 @@
 """A member that is stuck, or short of CPU, disturbs the others as little as possible."""
 
-from __future__ import annotations
-
 from contextlib import suppress
 from itertools import pairwise
 

@@ -1,7 +1,5 @@
 """Members that start for the first time, or without their data, next to those that have some."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 
 import pytest

@@ -1,7 +1,5 @@
 """Members without data, whose backup's destination may show that their cluster has existed."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 from unittest.mock import patch
 

@@ -1,7 +1,5 @@
 """A watch ends with its permission at a replica, and at a follower that installs a snapshot."""
 
-from __future__ import annotations
-
 from contextlib import AsyncExitStack
 
 import pytest

@@ -4,8 +4,6 @@ A case returns a line of figures; what is wrong raises.
 Source: etcd tests/functional (the list of failures); the goals of this project.
 """
 
-from __future__ import annotations
-
 import random
 import signal
 from collections.abc import Awaitable, Callable, Sequence

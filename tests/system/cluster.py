@@ -1,7 +1,5 @@
 """Clusters of processes, of trioetcd or of Go's etcd, that a test can hurt."""
 
-from __future__ import annotations
-
 import random
 import shutil
 import signal

@@ -1,7 +1,5 @@
 """Clients at work while a cluster is hurt, and what must be true of what they were told."""
 
-from __future__ import annotations
-
 import itertools
 import random
 from collections.abc import AsyncIterator

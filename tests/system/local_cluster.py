@@ -1,7 +1,5 @@
 """Runs the script that starts a local cluster."""
 
-from __future__ import annotations
-
 import os
 import subprocess
 import sys

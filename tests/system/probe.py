@@ -1,7 +1,5 @@
 """How long a lone client waits, while something else goes on."""
 
-from __future__ import annotations
-
 import random
 from types import TracebackType
 

@@ -4,8 +4,6 @@ A member advertises its proxy's address.  Who connects is found out from the ker
 sockets, so that each direction of each pair of members has rules of its own.
 """
 
-from __future__ import annotations
-
 import os
 from collections.abc import Iterable
 from contextlib import suppress
@@ -103,7 +101,7 @@ class Network:
                 if delay:
                     await trio.sleep(delay)
                 await sink.send_all(data)
-        except (trio.BrokenResourceError, trio.ClosedResourceError):
+        except trio.BrokenResourceError, trio.ClosedResourceError:
             pass
         scope.cancel()
 

@@ -3,8 +3,6 @@
 A follower that lags then serves stale values, which the fault run must detect.
 """
 
-from __future__ import annotations
-
 import runpy
 from unittest.mock import patch
 

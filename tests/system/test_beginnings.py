@@ -1,7 +1,5 @@
 """How processes come to a cluster, and what they do when it is not as it was."""
 
-from __future__ import annotations
-
 import json
 import shutil
 import time

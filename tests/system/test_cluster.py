@@ -1,7 +1,5 @@
 """A short fault run on real `serve` processes; `scripts/chaos.py` has the long ones."""
 
-from __future__ import annotations
-
 import random
 from pathlib import Path
 

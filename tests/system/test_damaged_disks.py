@@ -1,7 +1,5 @@
 """Damage to the files of a real member, which is then needed for a quorum."""
 
-from __future__ import annotations
-
 import random
 import shutil
 import signal

@@ -1,7 +1,5 @@
 """A member on a real ext4, XFS or btrfs file system that another program fills."""
 
-from __future__ import annotations
-
 import os
 import signal
 import subprocess

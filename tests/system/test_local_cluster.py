@@ -1,7 +1,5 @@
 """scripts/local_cluster.py on ports of its own; tests/docs runs local-cluster.sh itself."""
 
-from __future__ import annotations
-
 import signal
 import socket
 from itertools import takewhile

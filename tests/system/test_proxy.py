@@ -1,7 +1,5 @@
 """The tests' own network lets nothing through a partition, and everything else."""
 
-from __future__ import annotations
-
 import os
 from functools import partial
 

@@ -1,7 +1,5 @@
 """Replicas as processes, started by scripts/local_cluster.py, with etcd's tools and ours."""
 
-from __future__ import annotations
-
 import json
 import subprocess
 import sys

@@ -1,7 +1,5 @@
 """Three members begun from one snapshot are one cluster with its state."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 import pytest

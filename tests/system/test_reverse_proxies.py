@@ -3,8 +3,6 @@
 Each test has a client behind every proxy at once, because it mostly waits.
 """
 
-from __future__ import annotations
-
 import json
 import signal
 from collections.abc import AsyncIterator

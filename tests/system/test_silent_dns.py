@@ -1,7 +1,5 @@
 """Lookups with the system's resolver, while its DNS server does not respond."""
 
-from __future__ import annotations
-
 import os
 import subprocess
 import sys

@@ -4,8 +4,6 @@ Chromium resolves every name below `localhost` to this machine.  So a script in 
 `http://rebound.localhost:PORT/version` is in the position of a page after DNS rebinding.
 """
 
-from __future__ import annotations
-
 import json
 from base64 import b64encode
 from collections.abc import Iterator

@@ -1,7 +1,5 @@
 """`simulate` with asyncio programs, and with programs that it cannot run."""
 
-from __future__ import annotations
-
 import asyncio
 import subprocess
 import sys

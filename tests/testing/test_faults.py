@@ -1,7 +1,5 @@
 """Stopping, starting and partitioning the members of `Cluster` and `Server`; shared servers."""
 
-from __future__ import annotations
-
 import pytest
 import trio
 

@@ -1,7 +1,5 @@
 """pytest's fixtures, in tests that are async and in others."""
 
-from __future__ import annotations
-
 import asyncio
 import json
 import time

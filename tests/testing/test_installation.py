@@ -1,7 +1,5 @@
 """What the pytest plugin costs, and a checkout without symbolic links."""
 
-from __future__ import annotations
-
 import os
 import shutil
 import subprocess

@@ -1,7 +1,5 @@
 """The simulated network behaves as TCP does, also when it fails."""
 
-from __future__ import annotations
-
 import random
 from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager

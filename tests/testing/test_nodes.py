@@ -1,7 +1,5 @@
 """Clusters in one program: where their data are, and what is said when one cannot begin."""
 
-from __future__ import annotations
-
 import os
 from pathlib import Path
 

@@ -1,7 +1,5 @@
 """Simulated programs: a seed finds a fault of a small one, and repeats the run that shows it."""
 
-from __future__ import annotations
-
 import random
 import threading
 from collections.abc import Callable

@@ -1,7 +1,5 @@
 """mypy and pyright find the mistakes in `programs.py`, and nothing else, with the built wheel."""
 
-from __future__ import annotations
-
 import inspect
 import json
 import re

@@ -1,7 +1,5 @@
 """Certificates made for one test: authorities, servers, clients, good ones and bad ones."""
 
-from __future__ import annotations
-
 import datetime
 import ipaddress
 from dataclasses import dataclass

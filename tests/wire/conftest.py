@@ -1,7 +1,5 @@
 """Fixtures for the tests of the transport."""
 
-from __future__ import annotations
-
 import pytest
 
 from tests.wire.hostile.peer import EchoServer

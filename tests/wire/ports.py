@@ -1,7 +1,5 @@
 """A port on a memory network whose connections are echoed, and what they said of themselves."""
 
-from __future__ import annotations
-
 from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager
 from typing import Any

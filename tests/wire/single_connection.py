@@ -1,7 +1,5 @@
 """Serves a single HTTP/2 connection without a port."""
 
-from __future__ import annotations
-
 from trioetcd.wire.grpc.server import connection
 from trioetcd.wire.port.io_loop import StreamPoller
 from trioetcd.wire.port.lifecycle import ConnectionLifecycle

@@ -1,7 +1,5 @@
 """Plain HTTP answers, whichever version they go out by."""
 
-from __future__ import annotations
-
 import pytest
 
 from trioetcd.wire.http import BodySender, HTTPRequest, HTTPResponse, dated

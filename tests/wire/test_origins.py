@@ -1,7 +1,5 @@
 """Which requests count as those of a web page."""
 
-from __future__ import annotations
-
 import pytest
 
 from tests.wire.hostile.peer import (

@@ -1,7 +1,5 @@
 """WebSockets as the server keeps them: the handshake, messages, pings, and how they end."""
 
-from __future__ import annotations
-
 import tracemalloc
 from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager

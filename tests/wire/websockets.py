@@ -1,7 +1,5 @@
 """A WebSocket client for tests, which keeps what it hears in order."""
 
-from __future__ import annotations
-
 import trio
 from wsproto.connection import Connection, ConnectionType
 from wsproto.events import BytesMessage, CloseConnection, Event, Message, Ping, Pong, TextMessage

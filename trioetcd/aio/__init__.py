@@ -21,8 +21,6 @@ client cancels the asyncio task that is inside the block.  If the task goes on w
 call raises `LeaseLost`, and it is cancelled again.
 """
 
-from __future__ import annotations
-
 from collections.abc import AsyncIterator, Awaitable, Callable, Sequence
 from contextlib import AbstractAsyncContextManager, asynccontextmanager
 from functools import partial, update_wrapper
@@ -53,10 +51,10 @@ __all__ = ["Client", "Node", "open_client", "open_node", "run_in_trio"]
 @explained(OPEN_NODE)
 @asynccontextmanager
 async def open_node(
-    settings: NodeSettings | None = None,
+    settings: "NodeSettings | None" = None,
     *,
     listen: Sequence[str] = (),
-    tls: TLSSettings | None = None,
+    tls: "TLSSettings | None" = None,
 ) -> AsyncIterator[Node]:
     """Run a member on a thread of its own for the duration of the `async with` block.
 
@@ -99,7 +97,7 @@ class Node:
         self._member = member
 
     def client(
-        self, *, user: str = "", password: str = "", tracing: bool | Tracing = False
+        self, *, user: str = "", password: str = "", tracing: "bool | Tracing" = False
     ) -> AbstractAsyncContextManager[Client]:
         """Open an asyncio client that calls this member without a port.  Use `async with`."""
         return ValueBlock(self._member.client(user, password, tracing), NODE_CLIENT, is_client=True)
@@ -110,7 +108,7 @@ class Node:
 
 
 async def run_in_trio(
-    node: TrioNode,
+    node: "TrioNode",
     function: Callable[[Client, *Ts], Awaitable[T]],
     *arguments: *Ts,
     user: str = "",

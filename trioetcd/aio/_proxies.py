@@ -1,7 +1,5 @@
 """The asyncio versions of the Trio client's blocks, iterators and methods."""
 
-from __future__ import annotations
-
 import asyncio
 import inspect
 import sys

@@ -26,8 +26,6 @@ can stop a loop over a watch.
 `open_node` embeds a member in the program, so that the program needs no separate server.
 """
 
-from __future__ import annotations
-
 from typing import TYPE_CHECKING
 
 from trioetcd.client.bridge.limits import timeout

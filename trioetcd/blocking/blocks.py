@@ -4,8 +4,6 @@ Any line on the caller's thread may be the last, because of a signal handler.  S
 records events and waits.  Trio's thread owns the block, and keeps it only while its statement runs.
 """
 
-from __future__ import annotations
-
 import sys
 from collections.abc import Callable
 from contextlib import AbstractAsyncContextManager, suppress

@@ -1,7 +1,5 @@
 """Watches that call a function on a thread of their own, which only the blocking client has."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from typing import TYPE_CHECKING, Self, TypedDict, cast
 from weakref import WeakSet
@@ -55,7 +53,7 @@ class CallbackWatch:
 
     def __init__(
         self,
-        watch: Watch,
+        watch: "Watch",
         callback: Callable[[Batch], object],
         on_error: Callable[[Exception], object] | None,
     ) -> None:

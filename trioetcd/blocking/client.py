@@ -13,8 +13,6 @@ from the Trio client's.  What they return is in `proxy.py` (leases and jobs), `b
 managers), `streams.py` (iterators), and `reopening.py` (queues and caches, which survive a fork).
 """
 
-from __future__ import annotations
-
 import inspect
 import os
 from collections.abc import Callable, Sequence

@@ -3,8 +3,6 @@
 The threads are started by the program's own thread, so under gevent they are greenlets of its hub.
 """
 
-from __future__ import annotations
-
 import inspect
 from collections.abc import Callable
 from contextlib import suppress

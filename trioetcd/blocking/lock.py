@@ -1,8 +1,7 @@
 """The blocking client's locks, which also work without `with`."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
+from datetime import timedelta
 from math import inf
 from types import FrameType, TracebackType
 from typing import TYPE_CHECKING, NamedTuple
@@ -15,8 +14,6 @@ from trioetcd.client.values import Value
 from trioetcd.process.statements import Statement, calling_frame, tracked_exit
 
 if TYPE_CHECKING:
-    from datetime import timedelta
-
     from trioetcd.blocking.interface import Hold, Lease
 
 
@@ -106,7 +103,7 @@ class Lock:
         return any(not one.hold.is_lost for one in own)
 
     @property
-    def hold(self) -> Hold:
+    def hold(self) -> "Hold":
         """The `Hold` with the fencing `token`.  Raises RuntimeError if the lock is not acquired."""
         return self._current().hold
 
@@ -121,7 +118,7 @@ class Lock:
         return self.hold.token
 
     @property
-    def lease(self) -> Lease:
+    def lease(self) -> "Lease":
         """The lease to which `key` is attached."""
         return self.hold.lease
 
@@ -138,7 +135,7 @@ class Lock:
         """Change the value that other programs see for this leader.  See `Hold.proclaim`."""
         self.hold.proclaim(value)
 
-    def __enter__(self) -> Hold:
+    def __enter__(self) -> "Hold":
         return self._enter(self._wait, Statement(self), is_in_with=True)
 
     @tracked_exit

@@ -1,7 +1,5 @@
 """An embedded member for code that blocks."""
 
-from __future__ import annotations
-
 from collections.abc import Awaitable, Callable, Sequence
 from contextlib import ExitStack, suppress
 from functools import partial
@@ -24,10 +22,10 @@ T = TypeVar("T")
 
 
 def open_node(
-    settings: NodeSettings | None = None,
+    settings: "NodeSettings | None" = None,
     *,
     listen: Sequence[str] = (),
-    tls: TLSSettings | None = None,
+    tls: "TLSSettings | None" = None,
 ) -> Node:
     """Start a member on a thread of its own, and wait until it has joined its cluster.
 
@@ -75,8 +73,8 @@ class Node:
         _open_nodes.add(self)
 
     def client(
-        self, *, user: str = "", password: str = "", tracing: bool | Tracing = False
-    ) -> Client:
+        self, *, user: str = "", password: str = "", tracing: "bool | Tracing" = False
+    ) -> "Client":
         """Return a blocking client that calls this member without a port.  `with` is optional."""
 
         def begin() -> Portal:

@@ -6,12 +6,11 @@ code in Trio.  The classes here have none of the target's methods: `wrapping.py`
 subclass for each class of the Trio client.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
+from datetime import timedelta
 from functools import partial
 from math import inf
-from typing import TYPE_CHECKING, Any
+from typing import Any
 
 from trioetcd.blocking.jobs import JobCall
 from trioetcd.client.bridge import limits, proxies
@@ -19,9 +18,6 @@ from trioetcd.client.bridge.thread import Portal
 from trioetcd.client.errors import LeaseLost
 from trioetcd.client.lease import Lease
 from trioetcd.client.recipes.lock import Hold
-
-if TYPE_CHECKING:
-    from datetime import timedelta
 
 
 class Proxy(proxies.Proxy):
@@ -77,7 +73,7 @@ class Held(Leased):
     def wait_lost(self, timeout: float | timedelta = inf) -> bool:
         try:
             self._portal.run(partial(self._target.wait_lost, timeout))
-        except (LeaseLost, RuntimeError):  # how a lost block and a closed client end each call
+        except LeaseLost, RuntimeError:  # how a lost block and a closed client end each call
             if not self.is_lost:
                 raise
         return self.is_lost

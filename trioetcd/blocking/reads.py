@@ -1,7 +1,5 @@
 """The blocking client's side of `client/bridge/direct_reads.py`."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Coroutine
 from contextlib import suppress
 from functools import wraps

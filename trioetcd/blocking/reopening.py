@@ -15,8 +15,6 @@ the parent has entered.  `CopyBlock` enters a new block on behalf of the child.
 Locks and leases are never reopened, since two processes would then believe that they hold them.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterator
 from functools import partial
 from threading import RLock

@@ -4,10 +4,9 @@ The methods are generated from async ones, but `help()` and the type stubs must 
 readers to write `await`.  These functions translate the originals' annotations and docstrings.
 """
 
-from __future__ import annotations
-
 import inspect
 import re
+from annotationlib import Format
 from collections.abc import Callable
 from typing import Any
 
@@ -20,7 +19,7 @@ _BLOCKING_TYPES = (
 
 def blocking_signature(function: Callable[..., Any]) -> inspect.Signature:
     """The signature without `async`; annotations are strings, as written in the source."""
-    found = inspect.signature(function)
+    found = inspect.signature(function, annotation_format=Format.STRING)
     returns = str(found.return_annotation)
     if inspect.isasyncgenfunction(inspect.unwrap(function)):  # made by `asynccontextmanager`
         returns = returns.replace("AsyncIterator", "AbstractContextManager")

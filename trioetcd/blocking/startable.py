@@ -1,7 +1,5 @@
 """Settings, caches and presences of the blocking client that last without a `with` block."""
 
-from __future__ import annotations
-
 from abc import abstractmethod
 from collections.abc import Callable
 from contextlib import AbstractContextManager

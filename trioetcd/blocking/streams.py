@@ -12,8 +12,6 @@ A watch may also wait for ever, so another thread has to be able to `close` it. 
 Trio task which is fetching an item, and the loop ends normally.
 """
 
-from __future__ import annotations
-
 from collections import deque
 from contextlib import suppress
 from typing import Any, Self

@@ -1,7 +1,5 @@
 """Starts the threads on which the blocking client calls the program's callbacks and jobs."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from contextvars import Context
 from threading import Thread

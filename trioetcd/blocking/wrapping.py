@@ -13,8 +13,6 @@ transaction.  So `_caller` evaluates such arguments first, or has Trio call back
 thread.  The decorators in `client/proxy_decorators.py` say which method needs which treatment.
 """
 
-from __future__ import annotations
-
 import inspect
 import os
 from collections.abc import Callable, Iterable

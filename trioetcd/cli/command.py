@@ -1,7 +1,5 @@
 """Commands of `ctl` and `util`: their description, their catalog, and finding them in arguments."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field
 from importlib import import_module

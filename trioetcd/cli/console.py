@@ -3,8 +3,6 @@
 Source: https://no-color.org.
 """
 
-from __future__ import annotations
-
 import os
 import signal
 import sys

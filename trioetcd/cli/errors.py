@@ -3,8 +3,6 @@
 Source: etcd pkg/cobrautl/error.go.
 """
 
-from __future__ import annotations
-
 from enum import IntEnum
 
 

@@ -3,8 +3,6 @@
 Source: github.com/dustin/go-humanize (bytes.go), github.com/olekukonko/tablewriter.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterator, Sequence
 from dataclasses import dataclass

@@ -4,8 +4,6 @@ Commands and flags are declared next to their code, and importing that code take
 commands run.  So scripts/generate/flags.py writes the pages in advance.
 """
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from functools import cache
 from pkgutil import get_data

@@ -4,8 +4,6 @@ One rule serves every program.  The word is looked up as it is, under the names 
 have for it, and as a misspelling: first where it was typed, and then among all other commands.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Iterator, Sequence
 from importlib import import_module
 

@@ -6,8 +6,6 @@ Source: go.uber.org/zap's production encoder, as configured by etcd's zap logger
 Source: gopkg.in/natefinch/lumberjack.v2.
 """
 
-from __future__ import annotations
-
 import datetime
 import json
 import os

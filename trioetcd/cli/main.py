@@ -4,8 +4,6 @@ Under the names `etcd`, `etcdctl` and `etcdutl` the program acts like those prog
 Only the program that is asked for is imported, so the others do not delay its start.
 """
 
-from __future__ import annotations
-
 import gc
 import os
 import sys

@@ -7,8 +7,6 @@
 docs/reference/formats.md states the grammar.
 """
 
-from __future__ import annotations
-
 import datetime
 import re
 from dataclasses import dataclass

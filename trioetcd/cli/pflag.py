@@ -5,8 +5,6 @@ arguments in any order; `--` ends the flags.
 Source: github.com/spf13/pflag (flag.go); github.com/spf13/cobra (command.go).
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass
 

@@ -1,7 +1,5 @@
 """Tells the user how far long work has come, without disturbing a command's output."""
 
-from __future__ import annotations
-
 from contextlib import suppress
 from typing import Self
 

@@ -1,7 +1,5 @@
 """Standard streams of the process: UTF-8, closed streams, and output that cannot be written."""
 
-from __future__ import annotations
-
 import os
 import select
 import sys

@@ -3,8 +3,6 @@
 Source: Go's os/exec (LookPath, ExitError), syscall.Signal; etcdctl/ctlv3/command/lock_command.go.
 """
 
-from __future__ import annotations
-
 import os
 import signal
 import sys

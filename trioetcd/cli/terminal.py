@@ -1,7 +1,5 @@
 """The escape codes and intervals of output that is redrawn, for commands with or without Trio."""
 
-from __future__ import annotations
-
 HOME = "\x1b[H"  # moves the cursor to the top left
 REST_OF_LINE, REST_OF_SCREEN = "\x1b[K", "\x1b[J"  # erase from the cursor on
 CLEAR_LINE = f"\r{REST_OF_LINE}"

@@ -4,8 +4,6 @@ Text may have a byte order mark or be UTF-16, as from Windows.  `decode_text` is
 lines, because they may be binary, and its library's incremental decoder holds a short line back.
 """
 
-from __future__ import annotations
-
 import codecs
 from collections.abc import Iterator
 from contextlib import suppress

@@ -1,7 +1,5 @@
 """Prints hints (see `wire/support/hints.py`), and has those that several commands share."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from itertools import pairwise
 

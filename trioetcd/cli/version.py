@@ -1,7 +1,5 @@
 """The text of `trioetcd version`, in a module that is quick to import."""
 
-from __future__ import annotations
-
 from platform import machine, python_version
 
 from trioetcd.wire.support import portability

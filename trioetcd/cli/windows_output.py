@@ -1,7 +1,5 @@
 """Makes a command's standard output and error take UTF-8 and escape codes on Windows."""
 
-from __future__ import annotations
-
 import atexit
 import ctypes
 import sys

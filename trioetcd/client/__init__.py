@@ -6,8 +6,6 @@ The signatures use three type aliases.  `Data` is `bytes | str`, and strings are
 Less common parts, such as authentication and queues, are imported on first use.
 """
 
-from __future__ import annotations
-
 from typing import TYPE_CHECKING
 
 from trioetcd.process.gevent_support import import_trio

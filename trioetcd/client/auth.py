@@ -8,8 +8,6 @@
 Source: etcd api/etcdserverpb/rpc.proto (Auth), client/v3/auth.go.
 """
 
-from __future__ import annotations
-
 from dataclasses import dataclass
 from typing import TYPE_CHECKING, Literal, get_args
 

@@ -1,7 +1,5 @@
 """Base class of the client: keys, watches and leases, on which locks, queues and caches build."""
 
-from __future__ import annotations
-
 from typing import TYPE_CHECKING
 
 from trioetcd.client.background.lasting import LastingBlocks

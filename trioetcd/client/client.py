@@ -1,9 +1,8 @@
 """The client class, with the methods that start the recipes."""
 
-from __future__ import annotations
-
 from collections.abc import Awaitable, Callable
 from contextlib import AbstractAsyncContextManager
+from datetime import timedelta, tzinfo
 from functools import cached_property, partial
 from math import inf
 from typing import TYPE_CHECKING, TypeVar
@@ -27,8 +26,6 @@ from trioetcd.client.transport.nursery import IsolatingNursery
 from trioetcd.client.values import Data, KeyValue, Value, to_bytes, to_seconds, value_bytes
 
 if TYPE_CHECKING:  # loaded on first use
-    from datetime import timedelta, tzinfo
-
     from trioetcd.client.auth import Auth
     from trioetcd.client.cluster import Cluster
     from trioetcd.client.maintenance import Maintenance
@@ -308,7 +305,7 @@ class Client(BaseClient):
         ttl: float | timedelta = PRESENCE_TTL,
         clock: Callable[[], float] | None = None,
         max_lateness: float | timedelta | None = None,
-    ) -> Schedule:
+    ) -> "Schedule":
         """Iterate over the runs of a periodic job.  Each run goes to only one of the workers.
 
             async for period in client.schedule("jobs/report", every=3600):
@@ -361,7 +358,7 @@ class Client(BaseClient):
     def run_on_schedule(
         self,
         name: Data,
-        function: Callable[[Run], object] | Callable[[], object],
+        function: "Callable[[Run], object] | Callable[[], object]",
         *,
         every: float | timedelta | None = None,
         cron: str | None = None,
@@ -412,7 +409,7 @@ class Client(BaseClient):
         )
         return start_scheduled_job(self._jobs, schedule, function, grace, limit)
 
-    async def schedules(self) -> list[ScheduleStatus]:
+    async def schedules(self) -> "list[ScheduleStatus]":
         """Return the status of each schedule in this client's namespace, ordered by name.
 
             for status in await client.schedules():
@@ -425,7 +422,7 @@ class Client(BaseClient):
 
         return await list_schedules(self)
 
-    def schedule_control(self, name: Data) -> ScheduleControl:
+    def schedule_control(self, name: Data) -> "ScheduleControl":
         """Return an object with which any program can inspect, pause, resume or run a schedule.
 
         report = client.schedule_control("jobs/report")
@@ -454,7 +451,7 @@ class Client(BaseClient):
         *,
         ttl: float | timedelta = PRESENCE_TTL,
         wait: float | timedelta = 0,
-    ) -> Startable[Presence]:
+    ) -> "Startable[Presence]":
         """Keep a key in the store for the duration of the `async with` block.
 
             async with client.presence("services/web/1", "10.0.0.7:8080") as presence:
@@ -482,7 +479,7 @@ class Client(BaseClient):
         opened = partial(open_presence, self, name, value, to_seconds(ttl), wait_seconds(wait))
         return Startable(what, PRESENCE, opened, self._lasting)
 
-    def barrier(self, name: Data) -> Barrier:
+    def barrier(self, name: Data) -> "Barrier":
         """Return a barrier, at which programs wait for as long as another program holds it.
 
         async with client.barrier("migration").held():
@@ -493,7 +490,7 @@ class Client(BaseClient):
 
         return Barrier(self, self._locks, name)
 
-    def double_barrier(self, name: Data, count: int) -> DoubleBarrier:
+    def double_barrier(self, name: Data, count: int) -> "DoubleBarrier":
         """Return a barrier with which `count` programs start together and finish together.
 
         async with client.double_barrier("benchmark", 1).inside():
@@ -512,7 +509,7 @@ class Client(BaseClient):
         max_retry_delay: float | timedelta = 300.0,
         ordered: bool = False,
         serial: bool = False,
-    ) -> Queue:
+    ) -> "Queue":
         """Return a first-in, first-out queue, which gives each item to one worker.
 
             jobs = client.queue("jobs", max_attempts=5)
@@ -546,7 +543,7 @@ class Client(BaseClient):
         max_retry_delay: float | timedelta = 300.0,
         ordered: bool = False,
         serial: bool = False,
-    ) -> PriorityQueue:
+    ) -> "PriorityQueue":
         """Return a queue that delivers the item with the lowest priority number first.
 
             jobs = client.priority_queue("jobs")

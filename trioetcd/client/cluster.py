@@ -3,8 +3,6 @@
 Source: etcd api/etcdserverpb/rpc.proto (Cluster), client/v3/cluster.go.
 """
 
-from __future__ import annotations
-
 from dataclasses import dataclass
 
 from trioetcd.client.transport.calls import ClientPart

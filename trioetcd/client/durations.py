@@ -1,7 +1,5 @@
 """Validates the durations that programs pass to the client."""
 
-from __future__ import annotations
-
 from datetime import timedelta
 from math import inf, isfinite
 

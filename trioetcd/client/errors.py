@@ -20,10 +20,8 @@ Programs import them, and tracebacks name them, as `trioetcd.errors.NotApplied`.
 Source: etcd client/v3/retry.go (isSafeRetryMutableRPC).
 """
 
-from __future__ import annotations
-
 import logging
-from typing import TYPE_CHECKING
+from datetime import timedelta
 
 from trioetcd.client.durations import stored_seconds
 from trioetcd.client.values import to_seconds
@@ -42,9 +40,6 @@ from trioetcd.wire.errors import (
 from trioetcd.wire.grpc.client import errors as client_errors
 from trioetcd.wire.grpc.client.failures import Fate, classify
 from trioetcd.wire.tls.factory import TLSError
-
-if TYPE_CHECKING:
-    from datetime import timedelta
 
 log = logging.getLogger("trioetcd.client")  # for errors that have no caller to be raised to
 

@@ -3,8 +3,6 @@
 The messages repeat no value, since a host may come with a password.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Collection, Sequence
 from functools import wraps
 from typing import Any, TypeVar, cast

@@ -1,11 +1,10 @@
 """Reading and writing keys, and paged listings."""
 
-from __future__ import annotations
-
 from collections import deque
 from collections.abc import Mapping, Sequence
+from datetime import timedelta
 from functools import partial
-from typing import TYPE_CHECKING, Self
+from typing import Self
 
 import trio
 
@@ -50,9 +49,6 @@ from trioetcd.wire.grpc.client.calls import ClientStreamingCall
 from trioetcd.wire.grpc.client.failures import classify
 from trioetcd.wire.pb import etcdserverpb
 from trioetcd.wire.pb.etcdserverpb import PutResponse, RangeRequest, RangeResponse
-
-if TYPE_CHECKING:
-    from datetime import timedelta
 
 PAGE_KEYS = 1000
 FIRST_SCAN_KEYS, SCAN_NAMES = 8, 2000  # in the first page of a scan, and in pages without values

@@ -6,17 +6,16 @@ deadline to the server, which would abort them even though the lease has been re
 Source: etcd client/v3/lease.go; lease deadlines count from when a keep-alive was sent.
 """
 
-from __future__ import annotations
-
 from bisect import bisect_left, insort
 from collections import deque
 from collections.abc import AsyncIterator, Awaitable, Callable, Collection, Iterator
 from contextlib import asynccontextmanager, contextmanager, suppress
 from dataclasses import dataclass, field
+from datetime import timedelta
 from enum import Enum, auto
 from math import ceil, inf
 from operator import attrgetter
-from typing import TYPE_CHECKING, NamedTuple, TypeVar
+from typing import NamedTuple, TypeVar
 
 import trio
 
@@ -32,9 +31,6 @@ from trioetcd.wire.grpc.client.failures import classify
 from trioetcd.wire.pb import etcdserverpb
 from trioetcd.wire.support.portability import os_processes
 from trioetcd.wire.support.unentered import Usage, explained
-
-if TYPE_CHECKING:
-    from datetime import timedelta
 
 MARGIN = 0.1  # part of the TTL by which the block is cancelled before the lease can expire
 KEEP_ALIVES = 3  # within each TTL
@@ -381,7 +377,7 @@ class Leases:
         lease_id, sent_at = self._endpoints.rng.randrange(1, 1 << 63), trio.current_time()
         try:
             return Lease(lease_id, (await self.grant_lease(ttl, lease_id)).ttl, sent_at)
-        except (trio.Cancelled, MaybeApplied):
+        except trio.Cancelled, MaybeApplied:
             with suppress(RuntimeError):  # the client is closed: the lease will expire
                 self._nursery.start_soon(self._revoke_cancelled_grant, lease_id)
                 if any(channel.is_ready for channel in self._endpoints.channels):

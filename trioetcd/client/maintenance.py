@@ -6,8 +6,6 @@ Source: etcd api/etcdserverpb/rpc.proto (Maintenance), client/v3/maintenance.go,
 client/v3/snapshot/v3_snapshot.go (Save).
 """
 
-from __future__ import annotations
-
 import errno
 import hashlib
 import os

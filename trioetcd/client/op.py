@@ -1,7 +1,5 @@
 """Conditions and operations of transactions, which programs import as `trioetcd.op`."""
 
-from __future__ import annotations
-
 from trioetcd.client.txn import (
     all_of,
     any_of,

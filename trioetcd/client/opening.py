@@ -4,16 +4,14 @@ async with trioetcd.open_client("http://127.0.0.1:2379") as client:
     await client.put("greeting", "hello")
 """
 
-from __future__ import annotations
-
 import os
 import platform
 import random
 from collections.abc import AsyncIterator, Callable, Sequence
 from contextlib import AbstractAsyncContextManager, asynccontextmanager
 from dataclasses import replace
+from datetime import timedelta
 from functools import partial
-from typing import TYPE_CHECKING
 from urllib.parse import quote
 
 import trio
@@ -38,9 +36,6 @@ from trioetcd.wire.support.log import NullLog
 from trioetcd.wire.support.tasks import is_in_trio, outer_nursery
 from trioetcd.wire.support.unentered import OPEN_CLIENT, explained
 from trioetcd.wire.tls.factory import ClientTLS, TLSSettings
-
-if TYPE_CHECKING:
-    from datetime import timedelta
 
 KEEP_ALIVE = ClientKeepAlive(interval=6.0, timeout=5.0)  # etcd requires at least 5 s between pings
 BACKOFF = Backoff(most=1.0)  # shorter than a call's attempts, so that they find a returned server

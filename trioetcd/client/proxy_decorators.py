@@ -7,8 +7,6 @@ or thread, and not in Trio.  The decorators change nothing for the Trio client i
 tests/client/bridge/test_proxy_decorators.py names any method or class that lacks its decorator.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from enum import Enum, auto
 from typing import Any, TypeVar

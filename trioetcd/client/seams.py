@@ -1,7 +1,5 @@
 """What our commands, servers and tests replace in a client.  It is not for other programs."""
 
-from __future__ import annotations
-
 from dataclasses import dataclass
 from typing import TYPE_CHECKING
 

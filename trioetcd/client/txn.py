@@ -12,12 +12,11 @@ comparisons before any operation, so the tree is as atomic as a flat transaction
 Source: etcd api/etcdserverpb/rpc.proto (Compare, RequestOp).
 """
 
-from __future__ import annotations
-
 from collections.abc import Awaitable, Iterable, Mapping, Sequence
 from dataclasses import dataclass
+from datetime import timedelta
 from itertools import chain
-from typing import TYPE_CHECKING, Literal, NamedTuple, TypeAlias, get_args
+from typing import Literal, NamedTuple, TypeAlias, get_args
 
 from trioetcd.client.values import (
     ALL,
@@ -34,9 +33,6 @@ from trioetcd.client.values import (
     value_bytes,
 )
 from trioetcd.wire.pb import etcdserverpb
-
-if TYPE_CHECKING:
-    from datetime import timedelta
 
 Operation: TypeAlias = "etcdserverpb.RequestOp | Decision | ExpiringPut"
 AnyCondition: TypeAlias = "Condition | Combination"

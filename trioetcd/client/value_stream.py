@@ -11,8 +11,6 @@ All reads happen in the caller's own context, because a generator may set a cont
 one read and reset it during another.
 """
 
-from __future__ import annotations
-
 from collections import deque
 from collections.abc import Callable, Iterable, Iterator, Mapping, MappingView, Sequence, Set
 from contextlib import contextmanager

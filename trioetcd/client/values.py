@@ -1,7 +1,5 @@
 """Types of keys, values and listings, and conversions between text and bytes.  Text is UTF-8."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from dataclasses import dataclass
 from datetime import timedelta

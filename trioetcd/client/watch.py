@@ -9,8 +9,6 @@ no other.  After a lost connection the watch resumes after the last batch that t
 Source: etcd api/etcdserverpb/rpc.proto (Watch), client/v3/watch.go (resume).
 """
 
-from __future__ import annotations
-
 from abc import abstractmethod
 from collections import deque
 from collections.abc import Iterable, Iterator

@@ -1,7 +1,5 @@
 """The file `etcd3.py` of `trioetcd util link-etcd3`, which provides python-etcd3's name."""
 
-from __future__ import annotations
-
 import sys
 from importlib.machinery import ModuleSpec
 from importlib.util import module_from_spec

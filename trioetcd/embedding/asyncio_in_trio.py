@@ -4,8 +4,6 @@ trio-asyncio is imported on first use: importing it replaces parts of asyncio fo
 and it does not support every Python that trioetcd does.
 """
 
-from __future__ import annotations
-
 import platform
 from collections.abc import Awaitable, Callable
 from contextlib import nullcontext

@@ -1,7 +1,5 @@
 """The thread of `aio.open_node`, `blocking.open_node` and `testing.serve`."""
 
-from __future__ import annotations
-
 import logging
 from collections.abc import AsyncIterator, Awaitable, Callable
 from contextlib import AbstractAsyncContextManager, asynccontextmanager, suppress

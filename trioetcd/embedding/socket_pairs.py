@@ -1,7 +1,5 @@
 """Connections between two threads of one process, which no other process can reach."""
 
-from __future__ import annotations
-
 import errno
 from math import inf
 

@@ -3,8 +3,6 @@
 The clients stay off the member's thread, so that the program's code never runs there.
 """
 
-from __future__ import annotations
-
 from collections.abc import AsyncIterator, Sequence
 from contextlib import asynccontextmanager, suppress
 from functools import partial

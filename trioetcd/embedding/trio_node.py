@@ -1,7 +1,5 @@
 """`trioetcd.open_node`: a member that shares its Trio run, and so its clock, with the program."""
 
-from __future__ import annotations
-
 from collections.abc import AsyncIterator, Sequence
 from contextlib import AbstractAsyncContextManager, asynccontextmanager
 from typing import TYPE_CHECKING
@@ -85,8 +83,8 @@ class Node:
         return self._running.failure
 
     def client(
-        self, *, user: str = "", password: str = "", tracing: bool | Tracing = False
-    ) -> AbstractAsyncContextManager[Client]:
+        self, *, user: str = "", password: str = "", tracing: "bool | Tracing" = False
+    ) -> "AbstractAsyncContextManager[Client]":
         """Open a client that calls this member directly, without a socket.  Use `async with`."""
         return self._running.client(user=user, password=password, tracing=tracing)
 

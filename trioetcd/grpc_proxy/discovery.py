@@ -4,8 +4,6 @@ The registration has the keys and values of Go's proxy, so both kinds can share 
 Source: etcd server/proxy/grpcproxy (register.go, cluster.go); client/v3/naming/endpoints.
 """
 
-from __future__ import annotations
-
 import json
 from contextlib import suppress
 
@@ -133,5 +131,5 @@ def _member_of(value: bytes) -> pb.Member | None:
     try:
         record = json.loads(value)
         return pb.Member(name=json.loads(record["Metadata"])["name"], clientURLs=[record["Addr"]])
-    except (ValueError, KeyError, TypeError):
+    except ValueError, KeyError, TypeError:
         return None

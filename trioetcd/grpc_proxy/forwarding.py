@@ -3,8 +3,6 @@
 Without a namespace, requests and responses pass as the bytes that they are.  Nothing is cached.
 """
 
-from __future__ import annotations
-
 import math
 from collections.abc import Iterator
 from functools import partial

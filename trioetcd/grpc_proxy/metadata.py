@@ -1,7 +1,5 @@
 """The part of a caller's metadata that the proxy forwards.  The proxy never adds any."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 
 from trioetcd.wire.errors import Refused, Status

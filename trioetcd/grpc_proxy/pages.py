@@ -8,8 +8,6 @@
 Source: etcd server/proxy/grpcproxy (health.go, metrics.go).
 """
 
-from __future__ import annotations
-
 import json
 from collections.abc import Awaitable, Callable, Iterator
 from urllib.parse import parse_qsl
@@ -67,7 +65,7 @@ class Pages:
         query = dict(parse_qsl(request.query, keep_blank_values=True))
         try:
             key, end = bytes.fromhex(query["key"]), bytes.fromhex(query["end"])
-        except (KeyError, ValueError):
+        except KeyError, ValueError:
             return HTTPResponse(400, b"give ?key=HEX&end=HEX\n")
         asked = pb.RangeRequest(key=key or b"\0", range_end=end).SerializeToString()
         keys = pb.RangeRequest.FromString(with_prefix(self._namespace, _RANGE, asked))
@@ -90,7 +88,7 @@ class Pages:
         try:
             with trio.fail_after(HEALTH_SECONDS):
                 await self._upstream.call(_RANGE, request, HAS_LEADER)
-        except (UserEmpty, PermissionDenied):
+        except UserEmpty, PermissionDenied:
             pass  # the cluster works, and the proxy has no credentials
         except EtcdError as error:
             return str(error)

@@ -4,8 +4,6 @@ Every renewal is forwarded, so a response proves that the cluster has renewed th
 check the stream's token for each renewal, which is why other tokens need other streams.
 """
 
-from __future__ import annotations
-
 from collections import OrderedDict, deque
 from functools import partial
 

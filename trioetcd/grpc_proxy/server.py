@@ -4,8 +4,6 @@ The proxy has no state that a client cannot restore by reconnecting, so it resta
 an error in a call's handler fails that call, and an error in any other task ends the proxy.
 """
 
-from __future__ import annotations
-
 import random
 from collections.abc import AsyncIterator, Callable, Sequence
 from contextlib import asynccontextmanager

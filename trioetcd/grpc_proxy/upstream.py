@@ -5,8 +5,6 @@ watches see its earlier writes, as they would on a direct connection.  The clien
 `transport/health.py` judges the members.
 """
 
-from __future__ import annotations
-
 import math
 import random
 from collections.abc import AsyncIterator, Awaitable, Callable, Iterable, Iterator, Sequence

@@ -5,8 +5,6 @@ its cancellation: `Task.cancelling()` is 1 for both.  Nothing here runs before a
 Source: CPython Lib/asyncio/tasks.py, taskgroups.py, Objects/genobject.c (gen_traverse).
 """
 
-from __future__ import annotations
-
 import asyncio
 import gc
 import os

@@ -6,8 +6,6 @@ turn.  `signal.signal` changes the table, but also installs Python's function ag
 the library's.  `SignalAction` undoes that second change.  See sigaction(2).
 """
 
-from __future__ import annotations
-
 import ctypes
 import os
 from collections.abc import Callable
@@ -19,7 +17,7 @@ def _find_sigaction() -> Callable[..., int] | None:
     library = getattr(ctypes, "PyDLL", ctypes.CDLL)  # the former keeps the GIL; PyPy lacks it
     try:
         function: Callable[..., int] = library(None, use_errno=True).sigaction
-    except (OSError, TypeError, AttributeError):  # on Windows, or in a static executable
+    except OSError, TypeError, AttributeError:  # on Windows, or in a static executable
         return None
     return function
 

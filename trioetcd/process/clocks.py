@@ -1,7 +1,5 @@
 """The clocks of Trio's runs: one that tests cannot freeze, and how to tell a virtual one."""
 
-from __future__ import annotations
-
 import sys
 
 import trio

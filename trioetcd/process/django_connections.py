@@ -4,8 +4,6 @@ Django has a database connection for each thread, and would otherwise keep a los
 Django is never imported here: a program that uses it has loaded it.
 """
 
-from __future__ import annotations
-
 import sys
 from collections.abc import Awaitable, Callable, Iterator
 from contextlib import contextmanager, suppress

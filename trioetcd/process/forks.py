@@ -5,8 +5,6 @@ and looks at it before each use.  State without such an owner is reset by a hand
 the fork if Python knows of it, and otherwise when the child first uses the library.
 """
 
-from __future__ import annotations
-
 import os
 from collections import deque
 from collections.abc import Callable

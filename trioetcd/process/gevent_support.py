@@ -5,8 +5,6 @@ in one of them.  So Trio and its worker threads run on native threads, and green
 through their hub.  gevent is never imported here: a patched process has loaded it.
 """
 
-from __future__ import annotations
-
 import select
 import sys
 from collections import deque

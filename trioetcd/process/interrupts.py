@@ -5,8 +5,6 @@ it is still installed itself.  The handler cancels a task, and raises KeyboardIn
 Ctrl-C.  So the asyncio client replaces it while it works on Trio's state.
 """
 
-from __future__ import annotations
-
 import sys
 from signal import SIGINT, raise_signal
 from threading import current_thread, main_thread

@@ -5,8 +5,6 @@ before it imports trioetcd.  But CPython drops its references to the handlers on
 have run, and before it stops daemon threads.  A handler's finalizer therefore runs last.
 """
 
-from __future__ import annotations
-
 import atexit
 import sys
 from collections.abc import Callable

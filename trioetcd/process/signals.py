@@ -13,8 +13,6 @@ Nothing is redirected if the signal arrives in one of the program's own coroutin
 waits for events.  In asyncio, `SystemExit` and `KeyboardInterrupt` come out of the loop as usual.
 """
 
-from __future__ import annotations
-
 import inspect
 import signal
 import sys

@@ -21,8 +21,6 @@ The end shows in the lifetime of an object, which needs CPython's reference coun
 `ExitStack` looks up `__exit__` too, so step 1 checks which instruction the caller is running.
 """
 
-from __future__ import annotations
-
 import dis
 import sys
 import threading

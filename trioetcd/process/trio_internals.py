@@ -15,8 +15,6 @@ Under gevent Trio needs the original `select`, threads and locks; `bypass_gevent
 Source: trio/_core/_run.py (unrolled_run, Deadlines, CancelStatus, _hypothesis_plugin_setup).
 """
 
-from __future__ import annotations
-
 import heapq
 import inspect
 import random

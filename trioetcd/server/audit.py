@@ -9,8 +9,6 @@ cannot be written, the member's log says so and calls continue; once it can be w
 gets a line with the number of lost records.  logrotate may truncate or rename the file at any time.
 """
 
-from __future__ import annotations
-
 import datetime
 import json
 import os.path
@@ -59,7 +57,7 @@ class Audit:
         """The user of a call.  After AuthDisable there are no users, so its own line names none."""
         try:
             return self._permissions.identify(context).username
-        except (EtcdError, NotYetApplied):
+        except EtcdError, NotYetApplied:
             return ""  # an invalid token: the result says so
 
     def ended(self, call: Ended) -> None:

@@ -1,7 +1,5 @@
 """The error of a member that cannot start."""
 
-from __future__ import annotations
-
 import errno
 from collections.abc import Iterator
 from contextlib import contextmanager

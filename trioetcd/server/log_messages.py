@@ -4,8 +4,6 @@ Source: etcd server/etcdserver/api/membership/cluster.go, api/capability.go, raf
 (processMessages); server/auth/store.go; raft/node.go (run), raft/raft.go.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 
 from trioetcd.actors.apply.operation import FIELDS

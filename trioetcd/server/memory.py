@@ -1,7 +1,5 @@
 """Tunes memory management for a member's process: Python's garbage collector, and malloc."""
 
-from __future__ import annotations
-
 import gc
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager, suppress

@@ -6,8 +6,6 @@ results of concurrent calls are consistent. pytest finds the fixtures in `trioet
 automatically.
 """
 
-from __future__ import annotations
-
 from typing import TYPE_CHECKING
 
 if TYPE_CHECKING:

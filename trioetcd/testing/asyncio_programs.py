@@ -1,7 +1,5 @@
 """Runs an asyncio program inside a simulation: a Trio task steps its loop, on Trio's clock."""
 
-from __future__ import annotations
-
 import asyncio
 import selectors
 import sys

@@ -5,8 +5,6 @@ numbers that the disk was given.  Tests cause faults (a failed fsync, a full dis
 by setting attributes and calling methods.
 """
 
-from __future__ import annotations
-
 import errno
 import os.path
 import random

@@ -3,8 +3,6 @@
 The address of a host is its name, followed by one `'` for each time that it has moved.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 
 import trio

@@ -13,8 +13,6 @@ on a thread, and `etcd_client` blocks.
 Every pytest run imports this module, so it imports the rest of trioetcd only inside the fixtures.
 """
 
-from __future__ import annotations
-
 import inspect
 import sys
 from collections.abc import AsyncIterator, Iterator, Sequence

@@ -10,8 +10,6 @@ Source: Wing, Gong: Testing and Verifying Concurrent Objects (1993); Lowe: Testi
 Linearizability (2017); Porcupine.
 """
 
-from __future__ import annotations
-
 from collections.abc import Awaitable, Callable, Hashable, Sequence
 from dataclasses import dataclass
 from itertools import count

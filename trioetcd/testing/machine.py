@@ -8,8 +8,6 @@ Writes are quick, and a sync takes as long as the disk takes.  A sync on the eve
 whole process for so long; a sync on a thread blocks only the thread.
 """
 
-from __future__ import annotations
-
 import errno
 import random
 from collections.abc import Callable

@@ -1,7 +1,5 @@
 """A whole member on a simulated machine, which can be killed, lose power and boot again."""
 
-from __future__ import annotations
-
 import random
 from collections.abc import Sequence
 from contextlib import AbstractAsyncContextManager

@@ -8,8 +8,6 @@ numbers from one generator, so a run under a seeded scheduler is repeatable.
 Source: RFC 9293 §3.8 (retransmission), §3.5.2 (reset generation); Linux tcp_syn_retries.
 """
 
-from __future__ import annotations
-
 import errno
 import heapq
 import random

@@ -9,8 +9,6 @@ Under Trio's MockClock everything follows the test's time; nothing runs on a thr
 hashing of passwords.
 """
 
-from __future__ import annotations
-
 import errno
 import logging
 from collections.abc import AsyncIterator, Callable, Iterator, Sequence

@@ -5,8 +5,6 @@ with trioetcd.testing.serve() as server:
     subprocess.run(["etcdctl", f"--endpoints={server.url}", "get", "a"])
 """
 
-from __future__ import annotations
-
 from collections.abc import AsyncIterator, Awaitable, Callable, Iterator, Sequence
 from contextlib import asynccontextmanager, contextmanager, suppress
 from functools import partial

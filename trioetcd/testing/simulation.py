@@ -4,8 +4,6 @@ The members are real, from the log's bytes to HTTP/2.  Clock, network, disks and
 simulated, and all random numbers come from the seed, so a run can be repeated.
 """
 
-from __future__ import annotations
-
 import inspect
 import random
 from collections.abc import AsyncIterator, Awaitable, Callable, Collection, Iterator, Sequence

@@ -4,8 +4,6 @@ The ends keep the contract of Trio's streams: end-of-file after what was sent, a
 connection after a reset, waiting for buffer space, one sender and one receiver at a time.
 """
 
-from __future__ import annotations
-
 from collections import deque
 from typing import NamedTuple, Protocol
 

@@ -1,7 +1,5 @@
 """The trace of a simulation: a line for each event, and a hash to compare two runs."""
 
-from __future__ import annotations
-
 import hashlib
 from collections.abc import Callable
 

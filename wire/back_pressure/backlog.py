@@ -31,8 +31,6 @@ The module does no I/O, and callers pass the time or the clock.  docs/internals/
 shows how it fits in with the limits on requests.
 """
 
-from __future__ import annotations
-
 import math
 from collections import Counter, OrderedDict
 from collections.abc import Callable, Iterable

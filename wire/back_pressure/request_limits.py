@@ -14,8 +14,6 @@ client leaves unfinished is limited with its responses, in `backlog.py`.
 Pure: `request_admission.py`, `uploads.py` and `write_queues.py` count the bytes, ask, and wait.
 """
 
-from __future__ import annotations
-
 ADMITTED_BYTES = 128 << 20
 BUSY_PART = 16  # beyond them, a connection admits capacity / BUSY_PART
 UPLOADED_BYTES = 64 << 20

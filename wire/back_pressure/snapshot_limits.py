@@ -7,8 +7,6 @@ theirs, so a few slow backups are never disturbed, and of many that retry some a
 Pure: `services/snapshot.py` counts, asks, and waits.
 """
 
-from __future__ import annotations
-
 import math
 from collections.abc import Callable, Collection
 from dataclasses import dataclass

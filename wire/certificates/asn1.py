@@ -9,8 +9,6 @@ goes only as deep as the schema, however deeply the input is nested.
 Source: RFC 5280 appendix A; RFC 4055 §3.1; X.690 §8, §10.
 """
 
-from __future__ import annotations
-
 import datetime
 import re
 from collections.abc import Callable

@@ -4,8 +4,6 @@ Source: RFC 5280 §4; Go crypto/x509 (ParseCertificate) in versions 1.16 and 1.2
 and 3.6 are built with.
 """
 
-from __future__ import annotations
-
 import datetime
 import ipaddress
 from collections.abc import Iterable

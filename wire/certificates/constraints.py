@@ -5,8 +5,6 @@ Source: RFC 5280 §4.2.1.10 and §6.1; Go crypto/x509 where it differs (a domain
 subdomains for email addresses and URIs too, and a root's own policies are ignored).
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Sequence
 
 from trioetcd.wire.certificates.certificate import AltNames, Certificate, Subtrees

@@ -5,8 +5,6 @@ Fields have the names that openssl's configuration files use.
 Source: RFC 5280 §4.2.1; x509v3_config(5).
 """
 
-from __future__ import annotations
-
 import datetime
 import shlex
 from collections.abc import Iterator, Sequence

@@ -3,8 +3,6 @@
 Source: RFC 3279, RFC 4055, RFC 5480, RFC 5758 and RFC 8410 for the identifiers.
 """
 
-from __future__ import annotations
-
 from contextlib import suppress
 from typing import NamedTuple
 
@@ -132,7 +130,7 @@ class SignatureAlgorithm(NamedTuple):
                 key.verify(signature, message)
             else:
                 return False
-        except (InvalidSignature, ValueError, UnsupportedAlgorithm):
+        except InvalidSignature, ValueError, UnsupportedAlgorithm:
             return False
         return True
 

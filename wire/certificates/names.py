@@ -3,8 +3,6 @@
 Source: Go crypto/x509 (VerifyHostname) and net/url; RFC 9525 §6.3, RFC 3986 §3, RFC 5321 §4.1.2.
 """
 
-from __future__ import annotations
-
 import ipaddress
 import re
 from typing import NamedTuple

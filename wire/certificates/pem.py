@@ -5,8 +5,6 @@ files were copied from indented YAML, saved as UTF-16, truncated, or are in anot
 Source: RFC 7468; Go encoding/pem.
 """
 
-from __future__ import annotations
-
 import base64
 import binascii
 import re

@@ -4,8 +4,6 @@ As in etcd, only the serial numbers count: a list's issuer, signature and dates 
 Source: RFC 5280 §5; etcd client/pkg/transport/listener_tls.go (checkCRL).
 """
 
-from __future__ import annotations
-
 from cryptography import x509
 
 from trioetcd.wire.certificates import asn1
@@ -39,7 +37,7 @@ def _serials_in(der: bytes) -> list[int]:
     """Try `cryptography` first: it rejects some valid lists, but is three times as fast."""
     try:
         return [entry.serial_number for entry in x509.load_der_x509_crl(der)]
-    except (ValueError, x509.InvalidVersion):
+    except ValueError, x509.InvalidVersion:
         return _tolerant_serials_in(der)
 
 

@@ -6,8 +6,6 @@ Pure: callers pass the time.
 Source: Go crypto/x509 (Certificate.Verify, CheckSignatureFrom); RFC 5280 §6.1.
 """
 
-from __future__ import annotations
-
 import datetime
 from collections.abc import Iterable, Iterator, Sequence
 from enum import Enum

@@ -3,8 +3,6 @@
 Source: grpc/doc/PROTOCOL-HTTP2.md ("Length-Prefixed-Message").
 """
 
-from __future__ import annotations
-
 import struct
 import zlib
 from collections.abc import Sequence

@@ -3,8 +3,6 @@
 Source: grpc/doc/PROTOCOL-HTTP2.md.
 """
 
-from __future__ import annotations
-
 import base64
 import binascii
 from collections.abc import Iterable

@@ -4,8 +4,6 @@ It calls etcd members, reads HTTP endpoints for commands, and opens tunnels thro
 caller connects, and sets the time limit.  A failure raises h11.ProtocolError or the stream's error.
 """
 
-from __future__ import annotations
-
 from collections.abc import AsyncIterator, Sequence
 from contextlib import asynccontextmanager
 from dataclasses import dataclass, replace

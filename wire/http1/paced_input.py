@@ -4,8 +4,6 @@ A large request first waits for capacity (`uploads.py`).  While it is unfinished
 the connection's backlog.  Delays that the member causes do not count against the client's time.
 """
 
-from __future__ import annotations
-
 import trio
 
 from trioetcd.wire.back_pressure.backlog import REPORT_SECONDS, Backlog

@@ -5,8 +5,6 @@ loopback.  grpcio's own two variables come first.
 Source: grpc-go internal/transport/proxy.go; golang.org/x/net/http/httpproxy; RFC 9110 §9.3.6.
 """
 
-from __future__ import annotations
-
 import re
 from base64 import b64encode
 from collections.abc import Iterable, Mapping, Sequence

@@ -5,8 +5,6 @@ takes as long for one as the rest of a small request, so parsed heads are cached
 Source: RFC 9112; Go net/http/server.go for the messages about invalid requests.
 """
 
-from __future__ import annotations
-
 import re
 from functools import lru_cache
 from http import HTTPStatus

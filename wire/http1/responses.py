@@ -4,8 +4,6 @@ Clients of HTTP/1.0 get responses in HTTP/1.0.
 Source: RFC 9112; Go net/http/server.go for the phrases.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager
 from functools import lru_cache

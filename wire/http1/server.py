@@ -6,8 +6,6 @@ as old load balancers, are answered in HTTP/1.0, with keep-alive if they request
 Source: RFC 9112; Go net/http/server.go for the responses to invalid requests.
 """
 
-from __future__ import annotations
-
 import math
 from collections.abc import Awaitable, Callable
 from enum import Enum, auto

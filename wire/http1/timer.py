@@ -4,8 +4,6 @@ Moving a cancel scope's deadline is slow.  So the scope only follows a deadline 
 and a task that wakes too early sleeps again.
 """
 
-from __future__ import annotations
-
 import math
 
 import trio

@@ -1,7 +1,5 @@
 """Where large requests over HTTP/1.1 and WebSockets wait; the rule is in `request_limits.py`."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from contextlib import contextmanager
 
@@ -52,7 +50,7 @@ class Uploads:
         self._held += size
         try:
             yield
-        except (RequestTimeout, TimeoutConnectionLost, TimeoutLeaderFailure):
+        except RequestTimeout, TimeoutConnectionLost, TimeoutLeaderFailure:
             for scope in self._waiting:
                 scope.cancel()
             raise

@@ -6,8 +6,6 @@ h2 leaves to its user: requests that wait for a window, and which of them the se
 Source: RFC 9113 §6.8, §8.1, §8.7; grpc/doc/PROTOCOL-HTTP2.md.
 """
 
-from __future__ import annotations
-
 from collections import deque
 from collections.abc import Callable
 from functools import partial

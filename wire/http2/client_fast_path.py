@@ -9,8 +9,6 @@ Tests: tests/wire/http2/test_client_differential.py compares this with h2 alone,
 Source: RFC 9113; grpc/doc/PROTOCOL-HTTP2.md.
 """
 
-from __future__ import annotations
-
 from collections import deque
 from collections.abc import Callable
 from typing import Any

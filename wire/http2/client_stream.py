@@ -1,7 +1,5 @@
 """One stream of a client connection: the unsent part of a request, and who gets the response."""
 
-from __future__ import annotations
-
 from abc import ABC, abstractmethod
 from collections import deque
 from typing import Generic, TypeVar

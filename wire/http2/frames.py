@@ -1,7 +1,5 @@
 """HTTP/2 frames: constants, and frames as bytes.  Source: RFC 9113 §4.1, §6, §7."""
 
-from __future__ import annotations
-
 import struct
 from enum import IntEnum, IntFlag
 

@@ -6,8 +6,6 @@ minor releases.
 Source: RFC 9113 §5.1, §5.4.2, §6.8, §6.9; h2's documentation, "Flow Control".
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from types import SimpleNamespace
 from typing import Any

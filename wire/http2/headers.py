@@ -13,8 +13,6 @@ Go's clients (nine fields, of which the timeout is new with every call).
 Source: RFC 7541.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Hashable, Iterable
 from typing import Any, Generic, TypeVar
 

@@ -5,8 +5,6 @@ them, which log nothing, but which hpack does not document.
 Source: RFC 7541 §2.3, §4, §5, appendices A and B.
 """
 
-from __future__ import annotations
-
 from functools import lru_cache
 
 from hpack.huffman_table import decode_huffman

@@ -3,8 +3,6 @@
 Pure: callers pass the time.
 """
 
-from __future__ import annotations
-
 import math
 from dataclasses import dataclass
 from typing import NamedTuple

@@ -7,8 +7,6 @@ encoding.
 Source: RFC 9113 §5.2, §6.9.
 """
 
-from __future__ import annotations
-
 from collections import OrderedDict, deque
 from collections.abc import Iterable
 from typing import Protocol

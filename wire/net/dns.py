@@ -4,8 +4,6 @@
 Source: RFC 2782 (SRV records); Go's net package (LookupSRV, ResolveTCPAddr and their words).
 """
 
-from __future__ import annotations
-
 import socket
 from collections.abc import Sequence
 from dataclasses import dataclass
@@ -54,7 +52,7 @@ def resolve_blocking(host: str) -> str:
     try:
         with delaying_forks():
             return _preferred(socket.getaddrinfo(host, None, type=socket.SOCK_STREAM))
-    except (OSError, UnicodeError):
+    except OSError, UnicodeError:
         return host
 
 

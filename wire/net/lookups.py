@@ -6,8 +6,6 @@ kept for the next attempt.  This is not a cache that saves queries: as long as D
 callers get its current answer.
 """
 
-from __future__ import annotations
-
 from collections.abc import Awaitable, Callable
 from copy import copy
 from typing import Generic, NamedTuple, TypeVar

@@ -5,8 +5,6 @@ with unread input, or `reset`, breaks the connection instead.  A sender waits fo
 not read.  Under a seeded Trio scheduler every run is the same.
 """
 
-from __future__ import annotations
-
 import errno
 from collections import deque
 

@@ -6,8 +6,6 @@ as in URLs.  Errors are worded as in Go, which is what etcd's operators know.
 Source: Go's net package (Listen, Dial); etcd client/pkg/transport/listener.go.
 """
 
-from __future__ import annotations
-
 import codecs
 import ipaddress
 import os

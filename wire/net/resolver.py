@@ -4,8 +4,6 @@ The C library holds locks while it reads its configuration and loads its modules
 first lookup.  A child that is forked in that moment hangs in its own first lookup.
 """
 
-from __future__ import annotations
-
 import socket
 from collections.abc import Callable, Sequence
 from contextlib import suppress

@@ -5,8 +5,6 @@ all the work for a unary call.  A socket nearly always accepts all data at once,
 tries that first; `receiver_of` reads without futile system calls.
 """
 
-from __future__ import annotations
-
 import operator
 import sys
 from abc import abstractmethod
@@ -315,7 +313,7 @@ class CheckedStream(trio.abc.HalfCloseableStream):
         try:
             self._check_sending()
             count = self._send(memoryview(data))
-        except (trio.BrokenResourceError, trio.ClosedResourceError):
+        except trio.BrokenResourceError, trio.ClosedResourceError:
             return 0
         self.sent_bytes += count
         return count

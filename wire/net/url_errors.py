@@ -1,7 +1,5 @@
 """etcd's errors for a URL that is not `scheme://host:port`, each with a hint."""
 
-from __future__ import annotations
-
 from trioetcd.wire.errors import BadURL
 from trioetcd.wire.support.hints import hinted, url_hint
 

@@ -5,8 +5,6 @@ are nested.  Requests that etcd members have applied must have the same effect h
 can be decoded is rejected.  Requests of clients are validated earlier, by the API layer.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from typing import TypeVar
 
@@ -34,7 +32,7 @@ def parse(kind: type[M], data: bytes) -> M:
     message = kind()
     try:
         _fill(message, data)
-    except (DecodeError, RecursionError):
+    except DecodeError, RecursionError:
         raise DecodeError(refusal) from None
     return message
 

@@ -7,8 +7,6 @@ This is the adapter for protobuf: no other module uses its private attributes.  
 with its pure-Python parser, for which pyproject.toml has an upper bound where it is the only one.
 """
 
-from __future__ import annotations
-
 import warnings
 from contextlib import suppress
 from typing import Any

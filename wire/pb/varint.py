@@ -5,8 +5,6 @@ google-protobuf would cost more than all the rest.  All others use google-protob
 Source: protobuf encoding guide, "Base 128 Varints".
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 
 MAX_BYTES = 10  # of a 64-bit number

@@ -24,8 +24,6 @@ Which connections have input is up to a `Poller`, a part of the network seam.  C
 in their own tasks, such as those of HTTP/1.1, wait there too, and are woken a batch at a time.
 """
 
-from __future__ import annotations
-
 from collections import deque
 from collections.abc import Callable, Sequence
 from functools import partial

@@ -5,8 +5,6 @@ either in the same pass of the event loop, and all other clients would wait unti
 So only a few connections get a turn in each pass.
 """
 
-from __future__ import annotations
-
 import math
 from collections.abc import AsyncIterator, Callable
 from contextlib import asynccontextmanager

@@ -5,8 +5,6 @@ Half-open connections are limited in number and time.  An error of one connectio
 another.
 """
 
-from __future__ import annotations
-
 import errno
 import os
 import socket

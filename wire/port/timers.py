@@ -4,8 +4,6 @@ Most timers of a connection never expire.  A task or a cancel scope for each wou
 the connection's first call.
 """
 
-from __future__ import annotations
-
 import heapq
 import math
 from collections.abc import Callable

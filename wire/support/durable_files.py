@@ -11,8 +11,6 @@ on. A file that replaces another gets its mode and owner, so that a server can s
 certificate or database that root has replaced.
 """
 
-from __future__ import annotations
-
 import os
 import stat
 from collections.abc import Sequence

@@ -4,8 +4,6 @@ trioetcd is not on PyPI, and the clone, git URL or wheel that it came from may b
 changed.  So the command names the extra's own requirements, and leaves trioetcd as it is.
 """
 
-from __future__ import annotations
-
 import sys
 from importlib.util import find_spec
 from shutil import which

@@ -1,7 +1,5 @@
 """Sends a request to several members at once, and collects their responses."""
 
-from __future__ import annotations
-
 from collections.abc import Awaitable, Callable, Iterable, Mapping
 from contextlib import suppress
 from typing import TypeVar

@@ -5,8 +5,6 @@ give a field two types only if it is a descriptor, so they see one here.  At run
 the stored type, for libraries that inspect dataclasses.
 """
 
-from __future__ import annotations
-
 from typing import TYPE_CHECKING, Any
 
 NO_FILE: Any = ""  # the default of a `FileName`

@@ -12,8 +12,6 @@ A mutex would not do: sections run the program's log handlers, which have locks 
 may be stuck or fork.  Sections therefore never wait for each other, and every wait is bounded.
 """
 
-from __future__ import annotations
-
 import logging  # noqa: F401 - its fork handler takes a lock, so it must be registered before ours
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager, suppress

@@ -1,7 +1,5 @@
 """Finds the original thread functions in a process that gevent has monkey-patched."""
 
-from __future__ import annotations
-
 import _thread
 import sys
 from typing import Any

@@ -4,8 +4,6 @@ Scripts match the messages of etcd and of Go's parsers, so these stay as they ar
 refuses a value attaches the hint to its error, and a command prints it on a line of its own.
 """
 
-from __future__ import annotations
-
 import re
 from typing import TypeVar
 

@@ -1,7 +1,5 @@
 """Invariants: checks of conditions that only a bug can break."""
 
-from __future__ import annotations
-
 
 class InvariantBroken(Exception):
     """A bug has broken the state, so the member that owns it must exit."""

@@ -4,8 +4,6 @@ JSON can have any type in any place.  A wrong one must be refused where the JSON
 raises an arbitrary exception in whichever task uses the value later.  Everything raises ValueError.
 """
 
-from __future__ import annotations
-
 import reprlib
 from collections.abc import Iterator
 from contextlib import contextmanager

@@ -4,8 +4,6 @@ There is no global logger: several nodes may live in one process, each with its 
 names are written with underscores and appear with dashes, as in etcd's log (`local-member-id`).
 """
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from typing import Protocol
 

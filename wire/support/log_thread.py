@@ -1,7 +1,5 @@
 """Writes log lines on a thread, so that a hung disk or a full pipe cannot freeze a member."""
 
-from __future__ import annotations
-
 import queue
 import threading
 from collections.abc import Callable

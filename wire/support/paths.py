@@ -1,7 +1,5 @@
 """Paths that begin with `~`, which no shell has expanded."""
 
-from __future__ import annotations
-
 import logging
 import os
 from pathlib import Path

@@ -1,7 +1,5 @@
 """Advice for a write that a service manager's sandbox may have refused."""
 
-from __future__ import annotations
-
 import errno
 import os.path
 

@@ -3,8 +3,6 @@
 So `except KeyError` around the block works, and `sys.exit(3)` in it ends the program with 3.
 """
 
-from __future__ import annotations
-
 from collections.abc import AsyncIterator, Awaitable, Callable
 from contextlib import asynccontextmanager
 from typing import Any

@@ -1,7 +1,5 @@
 """Turns a file's or a value's bytes into text, however an editor or a shell has saved them."""
 
-from __future__ import annotations
-
 from typing import NamedTuple
 
 import webencodings

@@ -4,8 +4,6 @@ They are in this package because every layer measures something.
 Source: etcd server/storage/wal/metrics.go.
 """
 
-from __future__ import annotations
-
 from bisect import bisect_left
 from collections.abc import Callable, Sequence
 from dataclasses import dataclass

@@ -4,8 +4,6 @@ Python's own errors for `client.cache("a").get("b")` or `with open_client(url)` 
 the programmer has never seen.  These have the same types, and show the statement that is missing.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from contextlib import AbstractAsyncContextManager
 from functools import wraps

@@ -5,8 +5,6 @@ a colon.  `8e9` and `y` are text to PyYAML, but a number and a boolean to Go: th
 `PlainText`, for `as_number` and `as_bool`.  Whatever is wrong with a file raises yaml.YAMLError.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager

@@ -5,8 +5,6 @@ Certificate, CAs and revocation list are reloaded independently, when a handshak
 Source: etcd client/pkg/transport listener.go (TLSInfo) and listener_tls.go (checkCRL).
 """
 
-from __future__ import annotations
-
 import datetime
 import warnings
 from collections.abc import Callable, Iterator, Sequence

@@ -7,8 +7,6 @@ OpenSSL offers no call that sends an alert, so the engine builds the alert for a
 Source: RFC 8446 §5.2, §6 and §7.3; SSL_CTX_set_verify(3), SSL_CTX_set_keylog_callback(3).
 """
 
-from __future__ import annotations
-
 import io
 from collections.abc import Callable
 from contextlib import suppress

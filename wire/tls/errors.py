@@ -1,7 +1,5 @@
 """TLS errors.  Their messages are those of Go's crypto/tls, which operators search for."""
 
-from __future__ import annotations
-
 from trioetcd.wire.net.network import reason
 
 BAD_CERTIFICATE, CERTIFICATE_EXPIRED, UNKNOWN_CA = 42, 45, 48  # alerts, RFC 8446 §6

@@ -5,8 +5,6 @@ that use TLS.
 Source: etcd client/pkg/transport listener.go (TLSInfo) and listener_tls.go (checkCertSAN).
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Awaitable, Callable, Iterable, Sequence
 from functools import cached_property, partial

@@ -4,8 +4,6 @@ Errors have etcd's messages.
 Source: etcd client/pkg/tlsutil; Go crypto/tls (X509KeyPair).
 """
 
-from __future__ import annotations
-
 import os
 import re
 import ssl

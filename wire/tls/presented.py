@@ -3,8 +3,6 @@
 This module is quick to import.  The certificate parser is loaded with the first certificate.
 """
 
-from __future__ import annotations
-
 from contextlib import suppress
 from typing import NamedTuple
 

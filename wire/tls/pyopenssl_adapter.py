@@ -5,8 +5,6 @@ exception when there is nothing to read.  With them a put over TLS needs a tenth
 lone client, and a quarter more for ten.  `records.py` uses this module only with tested releases.
 """
 
-from __future__ import annotations
-
 import threading
 from typing import Any
 

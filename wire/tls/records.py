@@ -4,8 +4,6 @@ Tested releases get the faster `pyopenssl_adapter.py`, which uses private names.
 same operations through public methods.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from contextlib import suppress
 from functools import cache

@@ -4,8 +4,6 @@ It gives encryption, but no proof of the member's identity.
 Source: etcd client/pkg/transport/listener.go (SelfCert).
 """
 
-from __future__ import annotations
-
 import datetime
 import ipaddress
 from collections.abc import Sequence

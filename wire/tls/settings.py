@@ -3,8 +3,6 @@
 Source: etcd client/pkg/transport (TLSInfo); Go crypto/tls (CipherSuites); OpenSSL ciphers(1).
 """
 
-from __future__ import annotations
-
 import os
 from dataclasses import dataclass, fields
 

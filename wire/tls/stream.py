@@ -5,8 +5,6 @@ accepts everything.  One task may send while another receives.
 Source: RFC 8446 §4.6.3 (key updates), §6.1 (closing alerts).
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from contextlib import contextmanager, suppress
 from typing import TYPE_CHECKING

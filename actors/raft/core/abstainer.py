@@ -6,8 +6,6 @@ docs/internals/recovery.md the argument why that is safe.
 Source: Liskov and Cowling, "Viewstamped Replication Revisited", §4.3 (recovery).
 """
 
-from __future__ import annotations
-
 import math
 from collections.abc import Sequence
 

@@ -1,7 +1,5 @@
 """Settings of one raft member: its timeouts and the limits of its queues."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Sequence
 from dataclasses import dataclass
 

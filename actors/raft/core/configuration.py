@@ -8,8 +8,6 @@ than one step apart, and one step keeps quorums overlapping. A step adds or remo
 Source: etcd-io/raft confchange/confchange.go; Raft thesis ch. 4.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Mapping, Set
 from dataclasses import dataclass, replace
 from enum import Enum

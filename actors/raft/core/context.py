@@ -1,7 +1,5 @@
 """What a role may use of its member.  `Raft` implements it, and imports the roles."""
 
-from __future__ import annotations
-
 from typing import Protocol
 
 from trioetcd.actors.raft.core.config import Config

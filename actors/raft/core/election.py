@@ -1,7 +1,5 @@
 """Elections: the candidate that requests votes, and the voter that grants or rejects them."""
 
-from __future__ import annotations
-
 import math
 from collections.abc import Sequence
 

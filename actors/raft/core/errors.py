@@ -1,7 +1,5 @@
 """Reasons for which raft refuses a request. A refused request has changed nothing."""
 
-from __future__ import annotations
-
 from typing import ClassVar
 
 from trioetcd.wire import errors

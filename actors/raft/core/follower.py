@@ -1,7 +1,5 @@
 """Follower: appends what the leader sends, and calls an election when the leader falls silent."""
 
-from __future__ import annotations
-
 import math
 from collections.abc import Sequence
 

@@ -1,7 +1,5 @@
 """Batches of the proposals that a follower sends to its leader."""
 
-from __future__ import annotations
-
 from trioetcd.actors.raft.types import (
     NO_NODE,
     Entry,

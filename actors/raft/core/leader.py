@@ -6,8 +6,6 @@ a leadership is dropped with this object.
 Source: Raft thesis §3.5, §3.6, §3.10, §6.2, §6.4; etcd-io/raft raft.go (stepLeader).
 """
 
-from __future__ import annotations
-
 import math
 from collections.abc import Collection, Sequence
 

@@ -13,8 +13,6 @@ index can never be taken for the entry that has replaced it (the ABA problem).
 Source: Raft thesis §3.5, §3.6; etcd-io/raft log.go, log_unstable.go, doc.go (asynchronous writes).
 """
 
-from __future__ import annotations
-
 from bisect import bisect_left, bisect_right
 from collections import deque
 from collections.abc import Iterable, Iterator, Sequence

@@ -7,8 +7,6 @@
 Source: etcd-io/raft tracker/{progress,inflights,state}.go; Raft thesis §3.5, §10.2.1 (pipelining).
 """
 
-from __future__ import annotations
-
 import math
 from collections import deque
 from enum import IntEnum

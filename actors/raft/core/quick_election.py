@@ -13,8 +13,6 @@ election timeout. So voters take turns by id, and a voter gives way to a better 
 Source: Raft thesis §4.2.3, §9.6; etcd-io/raft pull request 78; raft-rs pull request 420.
 """
 
-from __future__ import annotations
-
 import math
 
 from trioetcd.actors.raft.core.configuration import Vote

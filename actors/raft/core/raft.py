@@ -13,8 +13,6 @@ nothing of a leadership can outlive it.
 Source: Raft thesis ch. 3, 4, 6.4, 9.6; etcd-io/raft raft.go, rawnode.go.
 """
 
-from __future__ import annotations
-
 import random
 from collections.abc import Iterable, Sequence
 

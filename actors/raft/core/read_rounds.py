@@ -10,8 +10,6 @@ replaces a round; see `LeaderReads.requested`.
 Source: Raft thesis §6.4; etcd-io/raft read_only.go.
 """
 
-from __future__ import annotations
-
 from collections import deque
 from contextlib import suppress
 from dataclasses import dataclass

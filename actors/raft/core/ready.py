@@ -1,7 +1,5 @@
 """Output of the raft state machine: what the driver must store, send, apply and answer."""
 
-from __future__ import annotations
-
 from collections import deque
 from dataclasses import dataclass, field
 from typing import NamedTuple

@@ -11,8 +11,6 @@ Otherwise it waits for entries that may never be committed, and the followers ar
 Source: Arora et al., "Leader or Majority: Why have one when you can have both?", HotCloud 2017.
 """
 
-from __future__ import annotations
-
 import math
 from collections import deque
 from dataclasses import dataclass, field

@@ -5,8 +5,6 @@ it lacks by then, so that many requests travel as one message.
 Source: Raft thesis §3.5, §10.2.1; etcd-io/raft raft.go (maybeSendAppend, stepLeader).
 """
 
-from __future__ import annotations
-
 from trioetcd.actors.raft.core.context import RaftContext
 from trioetcd.actors.raft.core.progress import (
     NOT_KEPT,

@@ -1,7 +1,5 @@
 """Requests for votes and pre-votes, which candidates and quick elections send."""
 
-from __future__ import annotations
-
 from trioetcd.actors.raft.core.context import RaftContext
 from trioetcd.actors.raft.types import TRANSFER, Message, MessageType
 

@@ -7,8 +7,6 @@ the calls that it has made, and the seconds and CPU seconds that they took.  It 
 names of trioetcd, so that it can measure an earlier release.
 """
 
-from __future__ import annotations
-
 import asyncio
 import queue
 import sys

@@ -13,8 +13,6 @@ The clients take short turns, because a machine is fast at one moment and slow a
 are medians of the turns, and a ratio is the median of the rounds' ratios: above 1, ours is faster.
 """
 
-from __future__ import annotations
-
 import argparse
 import os
 import statistics

@@ -8,8 +8,6 @@ gets alternate at a fixed rate, however long earlier calls take, and the proxies
 retry.  The hung disk needs strace, and the permission to attach it.
 """
 
-from __future__ import annotations
-
 import argparse
 import logging
 import random

@@ -1,7 +1,5 @@
 """For scripts/bench.py: how late watches receive changes when many keys were deleted at once."""
 
-from __future__ import annotations
-
 import random
 
 import trio

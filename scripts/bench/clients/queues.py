@@ -7,8 +7,6 @@ Both servers sync every write, and each job appends one byte to a file.  The com
 trioetcd installs it.
 """
 
-from __future__ import annotations
-
 import argparse
 import os
 import shutil

@@ -5,8 +5,6 @@
 The last row only imports the libraries that every client needs, and so is the lower bound.
 """
 
-from __future__ import annotations
-
 import argparse
 import os
 import subprocess

@@ -3,8 +3,6 @@
 The clients send prepared frames, so that the server and not this process limits the rate.
 """
 
-from __future__ import annotations
-
 import selectors
 import socket
 import time

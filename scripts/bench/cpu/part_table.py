@@ -4,8 +4,6 @@ Keys are folders, files, and beginnings of functions' names; the longest key tha
 a new file has the part of its folder.
 """
 
-from __future__ import annotations
-
 CALLER = "the caller's"  # helpers of many parts: the time counts for the function that called them
 REST = "the rest"
 

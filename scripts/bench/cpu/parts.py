@@ -17,8 +17,6 @@ calls per second with and without them do not differ by more than they do betwee
 takes samples at few places of compiled code, so there the rows are rough and only the sum is exact.
 """
 
-from __future__ import annotations
-
 import argparse
 import os
 import statistics

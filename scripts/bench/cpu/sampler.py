@@ -11,8 +11,6 @@ Python runs the handler at the next call, or the next round of a loop.  So what 
 before it calls another one may be counted there.
 """
 
-from __future__ import annotations
-
 import ctypes
 import mmap
 import os

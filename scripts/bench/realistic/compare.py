@@ -21,8 +21,6 @@ Members in `zones` have a round trip of 2 ms, and members in `regions` one of 30
 sync takes 2 ms more, as on a cloud disk.
 """
 
-from __future__ import annotations
-
 import argparse
 import time
 from collections.abc import Iterator

@@ -3,8 +3,6 @@
 The first argument is a directory.  After each signal, the counts so far are in its file `PID.json`.
 """
 
-from __future__ import annotations
-
 import json
 import os
 import signal

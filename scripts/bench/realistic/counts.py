@@ -4,8 +4,6 @@ Three members get calls at so low a rate that nothing is batched.  What they do 
 subtracted.  Unlike times, the counts hardly depend on the machine.  Needs strace.
 """
 
-from __future__ import annotations
-
 import argparse
 import json
 import re

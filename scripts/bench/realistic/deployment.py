@@ -4,8 +4,6 @@ A relay between the members adds the round trip, and strace delays each sync.  C
 members without a delay, like programs that use the member in their own zone.
 """
 
-from __future__ import annotations
-
 import shutil
 import subprocess
 from collections.abc import Iterator, Mapping

@@ -1,7 +1,5 @@
 """Builds and runs the Go program that makes the calls, and measures the members' CPU time."""
 
-from __future__ import annotations
-
 import json
 import os
 import re

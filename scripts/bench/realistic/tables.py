@@ -1,7 +1,5 @@
 """The Markdown tables of docs/performance.md, from the servers' figures."""
 
-from __future__ import annotations
-
 import statistics
 from collections.abc import Iterable, Iterator
 from dataclasses import replace

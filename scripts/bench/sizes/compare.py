@@ -7,8 +7,6 @@ marked, and the status is 1, if it grows more than fifteenfold, or if it should 
 more memory.
 """
 
-from __future__ import annotations
-
 import argparse
 import re
 import shlex

@@ -5,8 +5,6 @@
 They use the public client wherever they can, so that they also run on an earlier commit.
 """
 
-from __future__ import annotations
-
 import json
 import logging
 import random

@@ -1,7 +1,5 @@
 """What is measured: stores of a given size, and the commands and programs that run on each."""
 
-from __future__ import annotations
-
 from typing import NamedTuple
 
 SMALL, LARGE = 100, 256 << 10  # bytes of a value

@@ -1,7 +1,5 @@
 """The mvcc actor: every result reaches the caller that proposed the entry."""
 
-from __future__ import annotations
-
 import pytest
 import trio
 import trio.testing

@@ -1,7 +1,5 @@
 """The record of who made each revision."""
 
-from __future__ import annotations
-
 from trioetcd.actors.apply import authors as module
 from trioetcd.actors.apply.authors import Author, Authors
 

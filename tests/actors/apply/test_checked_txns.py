@@ -1,7 +1,5 @@
 """Transactions that are decoded once, by the member that checks and applies them."""
 
-from __future__ import annotations
-
 import pytest
 
 from trioetcd import open_node

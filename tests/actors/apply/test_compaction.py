@@ -1,7 +1,5 @@
 """Removal after compactions: each begins by itself, and none is forgotten."""
 
-from __future__ import annotations
-
 import pytest
 import trio
 

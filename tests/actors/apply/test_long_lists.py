@@ -1,7 +1,5 @@
 """Long lists beside compactions: all of a revision, or a refusal."""
 
-from __future__ import annotations
-
 import pytest
 import trio
 

@@ -1,7 +1,5 @@
 """An entry is cut where protobuf would cut it, whatever the length of the request in it."""
 
-from __future__ import annotations
-
 import pytest
 
 from trioetcd.actors.apply.operation import (

@@ -1,7 +1,5 @@
 """A transaction with a range that cannot be read does what it does on members of etcd."""
 
-from __future__ import annotations
-
 import pytest
 
 from trioetcd.actors.apply.operation import header_field, tag_of, wrap

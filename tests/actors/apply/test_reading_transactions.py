@@ -1,7 +1,5 @@
 """Transactions that read, beside an entry that takes many steps: one state, whole."""
 
-from __future__ import annotations
-
 import pytest
 import trio
 

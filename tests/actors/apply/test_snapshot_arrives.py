@@ -1,7 +1,5 @@
 """Calls that wait for an entry are answered when a leader's snapshot replaces the state."""
 
-from __future__ import annotations
-
 import trio
 import trio.testing
 

@@ -1,7 +1,5 @@
 """Permissions for the keys of a lease, which every put with that lease needs."""
 
-from __future__ import annotations
-
 from functools import partial
 
 import pytest

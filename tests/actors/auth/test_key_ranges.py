@@ -1,7 +1,5 @@
 """Merged permissions, compared with a model made of sets."""
 
-from __future__ import annotations
-
 import random
 from itertools import product
 

@@ -1,7 +1,5 @@
 """Every request needs exactly its permissions, and every change takes effect and is stored."""
 
-from __future__ import annotations
-
 from functools import partial
 
 import pytest

@@ -1,7 +1,5 @@
 """The intersection of key ranges covers exactly the keys that both cover."""
 
-from __future__ import annotations
-
 import random
 
 from trioetcd.actors.auth.permissions import KeyRanges

@@ -1,7 +1,5 @@
 """Permission checks, and the invalidation of tokens."""
 
-from __future__ import annotations
-
 import base64
 import random
 from collections.abc import Callable

@@ -1,7 +1,5 @@
 """Users, roles, passwords and tokens, as etcd keeps them."""
 
-from __future__ import annotations
-
 import pytest
 
 from tests.actors.auth.world import HASH, Rows, add, auth_store, enabled, grant, now

@@ -1,7 +1,5 @@
 """Simple tokens, signed tokens, no tokens, and password hashes."""
 
-from __future__ import annotations
-
 import base64
 import json
 from pathlib import Path

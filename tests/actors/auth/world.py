@@ -1,7 +1,5 @@
 """An auth store in memory, with a user that has the role root."""
 
-from __future__ import annotations
-
 import base64
 import random
 from collections.abc import Callable

@@ -1,7 +1,5 @@
 """The backend's actor: when it commits, and that it commits everything before it stops."""
 
-from __future__ import annotations
-
 import sys
 from collections.abc import Callable
 from contextlib import nullcontext

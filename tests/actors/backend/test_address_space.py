@@ -1,7 +1,5 @@
 """A limit of address space (`ulimit -v`, LimitAS=) loses no data and crashes no member."""
 
-from __future__ import annotations
-
 import subprocess
 import sys
 from pathlib import Path

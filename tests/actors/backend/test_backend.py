@@ -1,7 +1,5 @@
 """Reads see all applied changes: pending, being committed, and in the database."""
 
-from __future__ import annotations
-
 import errno
 import resource
 from collections.abc import Iterator

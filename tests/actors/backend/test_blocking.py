@@ -1,7 +1,5 @@
 """Calls that wait for the disk, or take long, run on the executor's thread."""
 
-from __future__ import annotations
-
 import os
 import threading
 from collections.abc import Callable

@@ -1,7 +1,5 @@
 """Checksums find every change that the engine has not made itself, and nothing else."""
 
-from __future__ import annotations
-
 import os
 import random
 import struct

@@ -1,7 +1,5 @@
 """When changes are committed: soon after a pause or many bytes, and rarely while few trickle in."""
 
-from __future__ import annotations
-
 import pytest
 
 from trioetcd.actors.backend.commit_schedule import FEW_BYTES, CommitSchedule

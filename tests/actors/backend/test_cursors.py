@@ -4,8 +4,6 @@ py-lmdb for PyPy keeps each open cursor as long as its transaction, and the memb
 transaction lasts until the next commit.
 """
 
-from __future__ import annotations
-
 from pathlib import Path
 from typing import Any
 

@@ -1,7 +1,5 @@
 """The event loop does not wait for uncached pages, and the WAL knows of large commits."""
 
-from __future__ import annotations
-
 import os
 import resource
 import threading

@@ -1,7 +1,5 @@
 """The backend on a disk without space: commits wait, and no second database is begun."""
 
-from __future__ import annotations
-
 import errno
 import os
 from contextlib import closing, nullcontext

@@ -1,7 +1,5 @@
 """A file is checked before LMDB opens it."""
 
-from __future__ import annotations
-
 import random
 import struct
 from pathlib import Path

@@ -1,7 +1,5 @@
 """Repeated range requests are served correctly from the row cache."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Sequence
 
 import pytest

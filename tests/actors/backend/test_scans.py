@@ -1,7 +1,5 @@
 """The cost of a scan when many rows are uncommitted, counted in comparisons."""
 
-from __future__ import annotations
-
 from trioetcd.actors.backend.backend import Backend
 from trioetcd.actors.backend.buckets import KEY
 from trioetcd.actors.backend.engine import MemoryEngine

@@ -1,7 +1,5 @@
 """The backend makes no call on the event loop that has to wait for a busy disk."""
 
-from __future__ import annotations
-
 import os
 import threading
 from contextlib import asynccontextmanager, closing, nullcontext

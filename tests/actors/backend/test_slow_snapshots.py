@@ -1,7 +1,5 @@
 """A slow snapshot stays complete, and the growth of the database is limited."""
 
-from __future__ import annotations
-
 import os
 import subprocess
 import sys

@@ -1,7 +1,5 @@
 """A running backend actor, and a recorder for the durations that it reports."""
 
-from __future__ import annotations
-
 from contextlib import nullcontext
 
 import trio

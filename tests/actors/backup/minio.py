@@ -1,7 +1,5 @@
 """A real MinIO on loopback, whose bucket has versions and Object Lock."""
 
-from __future__ import annotations
-
 import os
 import subprocess
 import time

@@ -8,8 +8,6 @@ must not refuse a time within the retention around which nothing was wrong, unle
 history has had the right time within the retention: then the destination's may be the wrong one.
 """
 
-from __future__ import annotations
-
 import io
 import math
 import random

@@ -4,8 +4,6 @@ The store has the strictest rule of each of Amazon S3, Cloudflare R2, Google Clo
 MinIO, as their documentation gives it.  It checks the access key, but no signature.
 """
 
-from __future__ import annotations
-
 import os
 import re
 import threading

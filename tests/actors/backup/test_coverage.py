@@ -1,7 +1,5 @@
 """Coverage files, which promise that the archive has everything that was committed by some time."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 import trio

@@ -1,7 +1,5 @@
 """Simulated clusters that ship to a real directory, and a record of the states that they had."""
 
-from __future__ import annotations
-
 import errno
 import os
 import random

@@ -1,7 +1,5 @@
 """Small bbolt files in memory."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Mapping
 
 from trioetcd.actors.bolt.reader import BoltReader

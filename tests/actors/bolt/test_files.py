@@ -1,7 +1,5 @@
 """Files that the writer makes are read back, and damaged files are refused."""
 
-from __future__ import annotations
-
 import random
 import struct
 from collections.abc import Iterator

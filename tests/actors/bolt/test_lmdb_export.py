@@ -1,7 +1,5 @@
 """A bbolt file that is written from an LMDB database has the same rows."""
 
-from __future__ import annotations
-
 import random
 from collections.abc import Iterator
 from pathlib import Path

@@ -1,7 +1,5 @@
 """A damaged snapshot file is never taken for a valid one."""
 
-from __future__ import annotations
-
 import random
 from hashlib import sha256
 

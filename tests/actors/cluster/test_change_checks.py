@@ -1,7 +1,5 @@
 """Checks of changes of membership, which depend on started and connected members."""
 
-from __future__ import annotations
-
 import pytest
 
 from trioetcd.actors.backend.backend import Backend

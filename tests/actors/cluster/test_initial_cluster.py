@@ -1,7 +1,5 @@
 """`--initial-cluster`: parsing and validation."""
 
-from __future__ import annotations
-
 import pytest
 
 from trioetcd.actors.cluster.initial_cluster import (

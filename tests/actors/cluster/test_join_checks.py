@@ -1,7 +1,5 @@
 """Which members a joining one removes, and which peer URLs it may advertise."""
 
-from __future__ import annotations
-
 import pytest
 
 from trioetcd.actors.cluster.change_checks import new_member

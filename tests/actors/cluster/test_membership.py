@@ -1,7 +1,5 @@
 """Ids as etcd's, and what each change of the membership may and may not do."""
 
-from __future__ import annotations
-
 import pytest
 
 from trioetcd.actors.backend.backend import Backend

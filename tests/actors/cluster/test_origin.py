@@ -1,7 +1,5 @@
 """Which origins belong to one history."""
 
-from __future__ import annotations
-
 from itertools import combinations
 
 import pytest

@@ -1,7 +1,5 @@
 """Peer URLs: the accepted forms, and the messages for invalid ones."""
 
-from __future__ import annotations
-
 import pytest
 
 from trioetcd.actors.cluster.urls import check_urls

@@ -1,7 +1,5 @@
 """The version that members agree on."""
 
-from __future__ import annotations
-
 import pytest
 
 from trioetcd.actors.cluster.versions import (

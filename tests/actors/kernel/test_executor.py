@@ -1,7 +1,5 @@
 """Executors: the same contract from threads and from the simulator's stand-in."""
 
-from __future__ import annotations
-
 import threading
 from collections.abc import AsyncIterator
 

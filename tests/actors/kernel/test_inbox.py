@@ -1,7 +1,5 @@
 """Inbox and Reply: every call gets exactly one answer, whatever happens to the actor."""
 
-from __future__ import annotations
-
 import math
 import random
 from contextlib import asynccontextmanager

@@ -1,7 +1,5 @@
 """Supervisors: order, grace, restart limits, and what a failure says."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from typing import Any
 

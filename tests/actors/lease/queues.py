@@ -1,7 +1,5 @@
 """Shorthands that create a lease queue and change its leases."""
 
-from __future__ import annotations
-
 from trioetcd.actors.lease.queue import LeaseQueue
 from trioetcd.actors.lease.table import LeaseChanges
 

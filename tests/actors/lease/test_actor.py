@@ -1,7 +1,5 @@
 """The lessor with a fake log that may answer late, or not at all."""
 
-from __future__ import annotations
-
 from functools import partial
 
 import pytest

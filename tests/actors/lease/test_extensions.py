@@ -1,7 +1,5 @@
 """Extensions of many leases at once neither revive an expired lease nor shorten a long one."""
 
-from __future__ import annotations
-
 from tests.actors.lease.queues import grant, primary
 
 

@@ -4,8 +4,6 @@ Each event comes while something else is under way: a slow proposal, a refused o
 that ends in the middle of either.
 """
 
-from __future__ import annotations
-
 import random
 from contextlib import suppress
 

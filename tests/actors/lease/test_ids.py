@@ -1,7 +1,5 @@
 """Ids that members issue."""
 
-from __future__ import annotations
-
 import pytest
 
 from trioetcd.actors.lease.ids import IDGenerator

@@ -1,7 +1,5 @@
 """The expiry queue: which leases are due, and when."""
 
-from __future__ import annotations
-
 import random
 
 import pytest

@@ -10,8 +10,6 @@ frequent elections a long lease would never expire.  The leader therefore propos
 log entries with a lease's remaining seconds, and its successor continues from the last one.
 """
 
-from __future__ import annotations
-
 import math
 import random
 from dataclasses import dataclass

@@ -1,7 +1,5 @@
 """The lease table: leases, attached keys, and stored rows."""
 
-from __future__ import annotations
-
 import random
 
 import pytest

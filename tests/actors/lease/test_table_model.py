@@ -9,8 +9,6 @@ Mistakes show only in certain orders of operations, so the test tries random one
 dict from keys to leases, which it simply copies for the readers when a transaction begins.
 """
 
-from __future__ import annotations
-
 import random
 
 import pytest

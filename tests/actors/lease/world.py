@@ -1,7 +1,5 @@
 """Fakes of the database and the log around the lease actor, and queries to that actor."""
 
-from __future__ import annotations
-
 from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager
 

@@ -3,8 +3,6 @@
 It is written from the rules of etcd, not from the store's code, and the store must agree with it.
 """
 
-from __future__ import annotations
-
 from dataclasses import dataclass
 
 

@@ -1,7 +1,5 @@
 """Stores in memory, and short forms of requests to them."""
 
-from __future__ import annotations
-
 from trioetcd.actors.backend.backend import Backend
 from trioetcd.actors.backend.engine import MemoryEngine
 from trioetcd.actors.mvcc.compaction import Compaction

@@ -1,7 +1,5 @@
 """Requests exactly at the compact revision and the current one, and for keys that were deleted."""
 
-from __future__ import annotations
-
 import pytest
 
 from tests.actors.mvcc.stores import clean, compact, delete, new_store, put

@@ -1,7 +1,5 @@
 """Checks of transactions before they are proposed: cost, reads, and duplicate keys."""
 
-from __future__ import annotations
-
 import random
 import time
 

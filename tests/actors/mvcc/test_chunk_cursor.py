@@ -1,7 +1,5 @@
 """A chunk cursor reads in slices and pins its revision."""
 
-from __future__ import annotations
-
 import pytest
 
 from tests.actors.mvcc.stores import commit, delete, new_store, put

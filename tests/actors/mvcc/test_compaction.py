@@ -1,7 +1,5 @@
 """Removal of compacted rows."""
 
-from __future__ import annotations
-
 import pytest
 
 from tests.actors.mvcc.stores import clean, compact, delete, new_store, put, reopened

@@ -1,7 +1,5 @@
 """Comparisons of transactions."""
 
-from __future__ import annotations
-
 import pytest
 
 from tests.actors.mvcc.stores import get, new_store, put

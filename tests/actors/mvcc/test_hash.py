@@ -1,7 +1,5 @@
 """The hash of the key space, compared with etcd's."""
 
-from __future__ import annotations
-
 import pytest
 
 from tests.actors.mvcc.stores import clean, compact, hash_of, new_store, put, reopened, replaced

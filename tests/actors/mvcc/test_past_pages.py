@@ -1,7 +1,5 @@
 """Pages and counts at past revisions: equal to the model's, at a cost that follows the page."""
 
-from __future__ import annotations
-
 import random
 
 import pytest

@@ -1,7 +1,5 @@
 """A cursor keeps the rows of its revision from its first step to its end."""
 
-from __future__ import annotations
-
 import random
 from collections.abc import Callable
 

@@ -1,7 +1,5 @@
 """Plain puts are decoded as by protobuf."""
 
-from __future__ import annotations
-
 import pytest
 
 from trioetcd.actors.mvcc.plain_put import find_put

@@ -1,7 +1,5 @@
 """Range cursors: replaced stores, sorting and filters."""
 
-from __future__ import annotations
-
 import random
 from itertools import product
 

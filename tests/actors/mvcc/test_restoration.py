@@ -1,7 +1,5 @@
 """A store restored in slices is the same as one restored in a single step."""
 
-from __future__ import annotations
-
 import pytest
 
 from tests.actors.mvcc.stores import commit, new_store, put

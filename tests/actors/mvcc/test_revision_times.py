@@ -1,7 +1,5 @@
 """The record of which revision the store had at which time, under clocks that misbehave."""
 
-from __future__ import annotations
-
 import json
 import random
 from contextlib import suppress

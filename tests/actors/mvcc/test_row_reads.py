@@ -1,7 +1,5 @@
 """A reader of rows gives the result of an intact store or reports damage, and nothing else."""
 
-from __future__ import annotations
-
 import random
 from collections.abc import Callable
 from types import SimpleNamespace

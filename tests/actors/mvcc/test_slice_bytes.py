@@ -1,7 +1,5 @@
 """No step reads more than a few megabytes, however large the values are."""
 
-from __future__ import annotations
-
 import tracemalloc
 from collections.abc import Callable, Iterator
 

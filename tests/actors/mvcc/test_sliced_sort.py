@@ -1,7 +1,5 @@
 """Incremental sort, and the size of the steps in which a long listing is read."""
 
-from __future__ import annotations
-
 import random
 
 import pytest

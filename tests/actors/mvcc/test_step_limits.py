@@ -1,7 +1,5 @@
 """Incremental work has the result of a single step, and readers never see half of it."""
 
-from __future__ import annotations
-
 import random
 from collections.abc import Callable
 from functools import partial

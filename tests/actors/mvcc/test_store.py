@@ -1,7 +1,5 @@
 """The store, compared with a model that copies every revision."""
 
-from __future__ import annotations
-
 import pytest
 from hypothesis import settings
 from hypothesis import strategies as st

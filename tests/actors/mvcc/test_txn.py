@@ -1,7 +1,5 @@
 """Transactions: which of several faults is reported, as in etcd, and what is counted."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 from functools import partial
 

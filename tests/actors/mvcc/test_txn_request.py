@@ -1,7 +1,5 @@
 """Decoded transactions do what parsed ones do, and other bytes are not taken for flat ones."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 
 import pytest

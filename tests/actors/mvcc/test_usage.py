@@ -1,7 +1,5 @@
 """Adding up keys by prefix."""
 
-from __future__ import annotations
-
 import tracemalloc
 
 import pytest

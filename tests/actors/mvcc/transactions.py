@@ -1,7 +1,5 @@
 """Transactions of a few operations, and of very many, and ways to check and apply them."""
 
-from __future__ import annotations
-
 from trioetcd.actors.mvcc import txn_request
 from trioetcd.actors.mvcc.checks import DEFAULT_MAX_TXN_OPS, TxnFacts, check_txn_incrementally
 from trioetcd.actors.mvcc.step_limits import run_to_end

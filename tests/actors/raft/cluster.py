@@ -4,8 +4,6 @@ Nothing happens by itself.  A test says what is delivered, what reaches a disk, 
 `settle()` and `run()` do the obvious for all of them.  Every step is checked by `Safety`.
 """
 
-from __future__ import annotations
-
 import random
 from collections import deque
 from collections.abc import Callable, Iterable, Iterator

@@ -1,7 +1,5 @@
 """Settings of the raft tests."""
 
-from __future__ import annotations
-
 import pytest
 
 from tests.actors.raft.cluster import MAX_IN_FLIGHT

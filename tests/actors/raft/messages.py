@@ -1,7 +1,5 @@
 """Messages of the raft core, made and found in tests."""
 
-from __future__ import annotations
-
 from random import Random
 
 from tests.actors.raft.cluster import Cluster

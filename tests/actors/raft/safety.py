@@ -4,8 +4,6 @@ Source: Raft thesis figure 3.2 (election safety, leader append-only, log matchin
 completeness, state machine safety), §3.8 (what must be durable), §6.4 (linearizable reads).
 """
 
-from __future__ import annotations
-
 from typing import TYPE_CHECKING
 
 from trioetcd.actors.raft.core.ready import Ready

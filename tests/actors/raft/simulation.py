@@ -6,8 +6,6 @@ configuration changes, the log is compacted; `Safety` looks at every step.  At t
 is mended, and the cluster must come to an agreement again within a bounded time.
 """
 
-from __future__ import annotations
-
 import random
 from collections.abc import Callable, Sequence
 from functools import partial

@@ -1,7 +1,5 @@
 """A member that may have lost entries or a vote takes part in nothing until it is healed."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 
 import pytest

@@ -1,7 +1,5 @@
 """The driver among its neighbours: a log that is fast, and a state machine that need not be."""
 
-from __future__ import annotations
-
 import random
 from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager

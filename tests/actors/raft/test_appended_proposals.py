@@ -1,7 +1,5 @@
 """Batches that this member appended as leader: every caller gets one answer, and a true one."""
 
-from __future__ import annotations
-
 import random
 from dataclasses import dataclass, field
 

@@ -1,7 +1,5 @@
 """Schedules that broke an implementation: published ones, and those that the simulation found."""
 
-from __future__ import annotations
-
 import pytest
 
 from tests.actors.raft.cluster import Cluster

@@ -1,7 +1,5 @@
 """Messages survive the way; what is no message is refused as such."""
 
-from __future__ import annotations
-
 import random
 from struct import pack_into
 

@@ -1,7 +1,5 @@
 """Only a leader decides that an entry is committed, also next to members of format version 2."""
 
-from __future__ import annotations
-
 import pytest
 
 from tests.actors.raft.cluster import Cluster, as_long_as

@@ -1,7 +1,5 @@
 """Every legal step keeps quorums overlapping, and no other step is legal."""
 
-from __future__ import annotations
-
 from itertools import combinations
 
 import pytest

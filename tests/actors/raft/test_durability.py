@@ -1,7 +1,5 @@
 """Nothing is committed, and nothing is acknowledged, that only a write under way contains."""
 
-from __future__ import annotations
-
 import random
 
 import pytest

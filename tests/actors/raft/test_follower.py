@@ -1,7 +1,5 @@
 """How a follower or a candidate handles single messages."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 from itertools import combinations_with_replacement, product
 from math import inf

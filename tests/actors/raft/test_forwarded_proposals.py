@@ -1,7 +1,5 @@
 """Proposals that another member appends."""
 
-from __future__ import annotations
-
 import pytest
 
 from trioetcd.actors.apply.operation import header_field, request_id, tag_of, wrap

@@ -1,7 +1,5 @@
 """When a leader answers reads, steps down, changes the membership and declines proposals."""
 
-from __future__ import annotations
-
 from itertools import product
 
 import pytest

@@ -1,7 +1,5 @@
 """When a member may serve linearizable reads without asking for a read index."""
 
-from __future__ import annotations
-
 import pytest
 
 from tests.actors.raft.cluster import Cluster, as_long_as

@@ -1,7 +1,5 @@
 """The log against a plain model of it, and its corners by hand."""
 
-from __future__ import annotations
-
 import random
 
 import pytest

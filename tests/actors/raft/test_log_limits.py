@@ -1,7 +1,5 @@
 """The log in memory is limited in bytes."""
 
-from __future__ import annotations
-
 import pytest
 
 from tests.actors.raft.cluster import Cluster

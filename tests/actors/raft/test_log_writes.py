@@ -1,7 +1,5 @@
 """What goes to disk, and what waits for it."""
 
-from __future__ import annotations
-
 import pytest
 
 from trioetcd.actors.raft.core.log import Log

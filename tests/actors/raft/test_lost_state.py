@@ -1,7 +1,5 @@
 """A member whose database is damaged stays in raft, and continues from any member's snapshot."""
 
-from __future__ import annotations
-
 import pytest
 
 from tests.actors.raft.cluster import Cluster

@@ -1,7 +1,5 @@
 """A follower as its leader sees it."""
 
-from __future__ import annotations
-
 import pytest
 
 from trioetcd.actors.raft.core.progress import Inflights, Progress, ProgressState

@@ -4,8 +4,6 @@ Whole members but for their disks and their stores: raft's core with its driver,
 for entries.  Messages are lost and overtake each other; none is repeated, as connections go.
 """
 
-from __future__ import annotations
-
 import random
 
 import pytest

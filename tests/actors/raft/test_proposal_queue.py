@@ -1,7 +1,5 @@
 """Proposals that wait for a leader."""
 
-from __future__ import annotations
-
 import pytest
 
 from trioetcd.actors.raft.proposals import MAX_BATCHES, MAX_BYTES, ProposalQueue

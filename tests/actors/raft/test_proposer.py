@@ -1,7 +1,5 @@
 """Proposals on a follower: sent on, taken back, or kept while that would be in vain."""
 
-from __future__ import annotations
-
 import random
 from collections.abc import Sequence
 

@@ -1,7 +1,5 @@
 """A forwarded proposal is proposed again only if it can never be committed."""
 
-from __future__ import annotations
-
 import random
 
 import pytest

@@ -1,7 +1,5 @@
 """Elections after a report that the leader's process has exited."""
 
-from __future__ import annotations
-
 from itertools import permutations
 
 import pytest

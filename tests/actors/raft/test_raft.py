@@ -1,7 +1,5 @@
 """The state machine as its driver sees it."""
 
-from __future__ import annotations
-
 import random
 from collections.abc import Callable
 

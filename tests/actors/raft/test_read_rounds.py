@@ -1,7 +1,5 @@
 """Rounds that prove a leader leads."""
 
-from __future__ import annotations
-
 import pytest
 
 from tests.actors.raft.cluster import Cluster

@@ -1,7 +1,5 @@
 """A replica's read indexes, which come from a quorum of followers."""
 
-from __future__ import annotations
-
 import pytest
 
 from tests.actors.raft.cluster import Cluster

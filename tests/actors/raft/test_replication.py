@@ -1,7 +1,5 @@
 """What a leader sends to a follower that lags behind."""
 
-from __future__ import annotations
-
 import pytest
 
 from tests.actors.raft.cluster import Cluster

@@ -6,8 +6,6 @@ over, read its diff:  RAFT_UPDATE_SCENARIOS=1 pytest tests/actors/raft/test_scen
 Heartbeats are shown only when they carry a round of reads.
 """
 
-from __future__ import annotations
-
 import os
 from pathlib import Path
 

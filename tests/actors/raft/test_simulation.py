@@ -1,7 +1,5 @@
 """Random schedules of one to seven members; `scripts/soak/simulate_raft.py` runs thousands more."""
 
-from __future__ import annotations
-
 import random
 
 import pytest

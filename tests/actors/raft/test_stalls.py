@@ -1,7 +1,5 @@
 """A leader that makes no progress hands over, but only to a member that would do better."""
 
-from __future__ import annotations
-
 import pytest
 
 from tests.actors.raft.messages import add, commit, just_elected, led_in_term_8

@@ -4,8 +4,6 @@ Each test is one claim that the core must make true; its docstring names the sec
 Source: Diego Ongaro, "Consensus: Bridging Theory and Practice", 2014.
 """
 
-from __future__ import annotations
-
 import pytest
 
 from tests.actors.raft.cluster import Cluster

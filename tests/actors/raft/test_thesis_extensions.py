@@ -1,7 +1,5 @@
 """The claims of the Raft thesis about compaction, clients, pre-vote and pipelining (5 to 10)."""
 
-from __future__ import annotations
-
 import random
 
 import pytest

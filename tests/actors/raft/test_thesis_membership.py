@@ -1,7 +1,5 @@
 """The claims of the Raft thesis about changes of the membership (4)."""
 
-from __future__ import annotations
-
 import pytest
 
 from tests.actors.raft.cluster import Cluster, as_long_as

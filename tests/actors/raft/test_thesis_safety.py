@@ -1,7 +1,5 @@
 """The claims of the Raft thesis about safety, persisted state and timing (3.6 to 3.10)."""
 
-from __future__ import annotations
-
 import pytest
 
 from tests.actors.raft.cluster import Cluster, as_long_as

@@ -1,7 +1,5 @@
 """What is stored has etcd's bytes."""
 
-from __future__ import annotations
-
 import pytest
 
 from trioetcd.actors.raft.types import (

@@ -1,7 +1,5 @@
 """Raft's messages and writes as a line each, for transcripts and failure reports."""
 
-from __future__ import annotations
-
 from trioetcd.actors.raft.core.ready import Write
 from trioetcd.actors.raft.types import TRANSFER, Entry, Message, MessageType
 

@@ -1,7 +1,5 @@
 """When the snapshotter saves a snapshot, including while it is busy with another."""
 
-from __future__ import annotations
-
 import random
 from typing import cast
 

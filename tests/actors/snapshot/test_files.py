@@ -1,7 +1,5 @@
 """Snapshot files are saved atomically, validated and purged."""
 
-from __future__ import annotations
-
 import random
 
 import pytest

@@ -1,7 +1,5 @@
 """Recovery chooses the newest valid snapshot and the entries after it."""
 
-from __future__ import annotations
-
 import random
 
 import pytest

@@ -1,7 +1,5 @@
 """Small logs to test with."""
 
-from __future__ import annotations
-
 from trioetcd.actors.raft.types import Entry, HardState
 from trioetcd.actors.wal.reader import LogContents, read_log
 from trioetcd.actors.wal.records import (

@@ -1,7 +1,5 @@
 """Group commit: one fdatasync for all that waited, and nothing is called durable before it."""
 
-from __future__ import annotations
-
 import itertools
 import random
 from collections.abc import Callable

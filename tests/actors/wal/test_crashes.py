@@ -2,8 +2,6 @@
 up to some record, and that is never before the last one that was acknowledged.
 """
 
-from __future__ import annotations
-
 import random
 from collections.abc import Callable, Iterator
 from dataclasses import dataclass, field

@@ -1,7 +1,5 @@
 """A torn end is cut off; whatever else is damaged is refused, with the file and the offset."""
 
-from __future__ import annotations
-
 import random
 
 import pytest

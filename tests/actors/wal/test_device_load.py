@@ -1,7 +1,5 @@
 """The load of a disk, as the kernel counts it."""
 
-from __future__ import annotations
-
 import os
 from pathlib import Path
 

@@ -1,7 +1,5 @@
 """The contract of `Disk` for its three implementations, and what is specific to each."""
 
-from __future__ import annotations
-
 import os
 import random
 import signal

@@ -1,7 +1,5 @@
 """What is written is read again: from the beginning, from a snapshot, over many segments."""
 
-from __future__ import annotations
-
 import random
 
 import pytest

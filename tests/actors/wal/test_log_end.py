@@ -1,7 +1,5 @@
 """The file that records how far the log has been synced."""
 
-from __future__ import annotations
-
 import random
 
 from trioetcd.actors.wal.log_end import LogEnd, read_end, write_end

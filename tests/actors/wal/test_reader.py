@@ -5,8 +5,6 @@ A log is written as words.  `e3:1` is entry 3 of term 1, and `s3:1` the record o
 and `M` are the metadata of two members, `!` damages a record, and `|` begins a segment.
 """
 
-from __future__ import annotations
-
 import errno
 import random
 from types import SimpleNamespace

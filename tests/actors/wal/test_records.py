@@ -1,7 +1,5 @@
 """The bytes of the log are etcd's."""
 
-from __future__ import annotations
-
 import random
 
 import google_crc32c

@@ -1,7 +1,5 @@
 """A fast disk is synced on the event loop and a slow one is not, whatever the load."""
 
-from __future__ import annotations
-
 import itertools
 
 import pytest

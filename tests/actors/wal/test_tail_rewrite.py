@@ -1,7 +1,5 @@
 """What is read at startup is durable before it is served, even after a failed fsync."""
 
-from __future__ import annotations
-
 import errno
 import os
 import random

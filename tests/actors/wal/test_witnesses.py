@@ -1,7 +1,5 @@
 """Damage that looks like a torn end is told from one, and a real torn end is never taken for it."""
 
-from __future__ import annotations
-
 import random
 from itertools import product
 

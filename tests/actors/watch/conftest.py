@@ -1,7 +1,5 @@
 """A fresh world for each test."""
 
-from __future__ import annotations
-
 import pytest
 
 from tests.actors.watch.world import World

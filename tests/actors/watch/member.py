@@ -1,7 +1,5 @@
 """A store with a running watch actor, its clients and their requests."""
 
-from __future__ import annotations
-
 import random
 from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager

@@ -1,7 +1,5 @@
 """The hub's actor: requests and changes are handled in the right order, until it stops."""
 
-from __future__ import annotations
-
 import pytest
 import trio
 import trio.testing

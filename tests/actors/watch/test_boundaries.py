@@ -1,7 +1,5 @@
 """Watches that begin exactly at the compact revision."""
 
-from __future__ import annotations
-
 import pytest
 
 from tests.actors.watch.world import World

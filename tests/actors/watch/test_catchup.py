@@ -1,7 +1,5 @@
 """Watches that read history.  A response is written as `revision #id flags events`."""
 
-from __future__ import annotations
-
 import pytest
 
 from trioetcd.actors.watch.watcher import State

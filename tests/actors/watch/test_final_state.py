@@ -4,8 +4,6 @@ The hub runs as in a member.  Writes, requests and reads come between any two of
 the pauses of `publish`.
 """
 
-from __future__ import annotations
-
 import random
 from dataclasses import dataclass, field
 

@@ -1,7 +1,5 @@
 """The rules of Watch, one by one.  A response is written as `revision #id flags events`."""
 
-from __future__ import annotations
-
 from itertools import permutations
 
 import pytest

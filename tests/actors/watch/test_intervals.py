@@ -1,7 +1,5 @@
 """The interval tree beside a plain list."""
 
-from __future__ import annotations
-
 import random
 
 import pytest

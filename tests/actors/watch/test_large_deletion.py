@@ -1,7 +1,5 @@
 """The cost of watches after one deletion of very many keys, counted in events."""
 
-from __future__ import annotations
-
 import pytest
 
 from tests.actors.watch.world import World

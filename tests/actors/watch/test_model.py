@@ -5,8 +5,6 @@ must still be those of the history from its start on: in order, each once, in wh
 the end or to the compaction that ended the watch.
 """
 
-from __future__ import annotations
-
 import random
 from dataclasses import dataclass, field
 

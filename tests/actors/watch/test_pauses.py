@@ -1,7 +1,5 @@
 """Changes and requests during a pause of `publish` are neither lost nor sent twice."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 
 import pytest

@@ -1,7 +1,5 @@
 """Progress messages.  A response is written as `revision #id flags events`."""
 
-from __future__ import annotations
-
 from tests.actors.watch.world import INTERVAL, World
 
 NO_PUT, NO_DELETE = 0, 1

@@ -17,8 +17,6 @@ Events reach a watcher in one of three ways, which the sections below follow:
 starts at the present.  A stream's `sink` collects its responses, and is full at `sink.limit`.
 """
 
-from __future__ import annotations
-
 import pytest
 
 from tests.actors.watch.world import World

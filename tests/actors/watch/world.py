@@ -1,7 +1,5 @@
 """A store, its watchers, and clients that keep what they are sent."""
 
-from __future__ import annotations
-
 import random
 from collections.abc import Iterable
 

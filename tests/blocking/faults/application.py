@@ -6,8 +6,6 @@ It prints a line of JSON for each round.  A recipe catches only the errors that 
 to expect, and any other error ends the program.
 """
 
-from __future__ import annotations
-
 import json
 import os
 import sys

@@ -1,7 +1,5 @@
 """A server process of each kind.  The oldest release of Go's etcd is left out, to save time."""
 
-from __future__ import annotations
-
 import pytest
 
 from tests.interop.processes import KINDS, running

@@ -5,8 +5,6 @@
 Each line has the process id, the token, and a monotonic time after which `is_lost` was still false.
 """
 
-from __future__ import annotations
-
 import os
 import sys
 import time

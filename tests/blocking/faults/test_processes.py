@@ -1,7 +1,5 @@
 """Two processes use every recipe through a pause, a compaction, an outage and a full database."""
 
-from __future__ import annotations
-
 import json
 import signal
 import subprocess

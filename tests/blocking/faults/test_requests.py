@@ -1,7 +1,5 @@
 """Each request of each recipe in turn loses its response, arrives late, or is interrupted."""
 
-from __future__ import annotations
-
 import time
 from contextlib import suppress
 from dataclasses import dataclass

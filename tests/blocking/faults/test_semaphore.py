@@ -1,7 +1,5 @@
 """Processes that are paused and killed never exceed a semaphore's size among the valid holders."""
 
-from __future__ import annotations
-
 import signal
 import subprocess
 import sys

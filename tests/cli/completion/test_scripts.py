@@ -1,7 +1,5 @@
 """The completion scripts: bash runs its one; the others hold the same words."""
 
-from __future__ import annotations
-
 import subprocess
 
 import pytest

@@ -1,7 +1,5 @@
 """Makes one method of a server in the test's process slow."""
 
-from __future__ import annotations
-
 import trio
 
 from trioetcd import Client

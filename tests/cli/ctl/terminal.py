@@ -1,7 +1,5 @@
 """`trioetcd ctl` inside a test, at a node in the same process, without sockets."""
 
-from __future__ import annotations
-
 from collections.abc import AsyncIterator
 from contextlib import AbstractAsyncContextManager, asynccontextmanager
 from io import BytesIO

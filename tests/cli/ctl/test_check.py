@@ -1,7 +1,5 @@
 """check perf and check datascale, by a clock that does not wait."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager

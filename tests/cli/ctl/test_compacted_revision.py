@@ -1,7 +1,5 @@
 """A deletion at the compacted revision is shown, or its possible loss is, whoever has compacted."""
 
-from __future__ import annotations
-
 from collections.abc import AsyncIterator
 from contextlib import ExitStack, asynccontextmanager
 from pathlib import Path

@@ -1,7 +1,5 @@
 """`elect -l` goes on, whatever becomes of its connection and of the store's history."""
 
-from __future__ import annotations
-
 from functools import partial
 from io import BytesIO
 

@@ -1,7 +1,5 @@
 """A password that was typed inside an endpoint is used, and never printed."""
 
-from __future__ import annotations
-
 import json
 
 import pytest

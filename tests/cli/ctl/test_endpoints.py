@@ -1,7 +1,5 @@
 """Which endpoints a command asks: those that are named, or a domain's."""
 
-from __future__ import annotations
-
 from functools import partial
 
 import pytest

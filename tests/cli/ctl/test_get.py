@@ -1,7 +1,5 @@
 """get, where no other test types it."""
 
-from __future__ import annotations
-
 import pytest
 
 from tests.cli.ctl.terminal import open_terminal

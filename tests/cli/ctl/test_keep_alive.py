@@ -1,7 +1,5 @@
 """`lease keep-alive` outlasts an outage for as long as the lease does, like etcdctl."""
 
-from __future__ import annotations
-
 import pytest
 import trio
 

@@ -1,7 +1,5 @@
 """`ctl lock` with a command: no process of the command works on after the lock has passed on."""
 
-from __future__ import annotations
-
 import os
 import pty
 import signal

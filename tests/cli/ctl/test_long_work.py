@@ -1,7 +1,5 @@
 """Long work shows progress instead of running into the default timeout."""
 
-from __future__ import annotations
-
 import pytest
 import trio
 

@@ -1,7 +1,5 @@
 """Commands that take a member's id also take its name."""
 
-from __future__ import annotations
-
 import pytest
 import trio
 

@@ -1,7 +1,5 @@
 """make-mirror between nodes in this process."""
 
-from __future__ import annotations
-
 from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager
 

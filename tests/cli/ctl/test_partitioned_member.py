@@ -1,7 +1,5 @@
 """Commands do not pass off the answer of a partitioned or outvoted member as the cluster's."""
 
-from __future__ import annotations
-
 import os
 from io import BytesIO
 from pathlib import Path

@@ -1,7 +1,5 @@
 """`user passwd` reports success only if the user can log in with the new password."""
 
-from __future__ import annotations
-
 from io import BytesIO
 
 import pytest

@@ -1,7 +1,5 @@
 """`--profile`: a cluster by name, from a file that holds no secrets."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 import pytest

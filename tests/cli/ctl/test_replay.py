@@ -1,7 +1,5 @@
 """Past changes are complete on every server and through every proxy, however late they arrive."""
 
-from __future__ import annotations
-
 from contextlib import ExitStack
 
 import pytest

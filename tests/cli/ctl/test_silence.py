@@ -1,7 +1,5 @@
 """Why nobody has answered is said behind etcd's words, to people and scripts alike."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 import pytest

@@ -1,7 +1,5 @@
 """On a slow server, a script gets no further output, and its own timeout applies."""
 
-from __future__ import annotations
-
 from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager
 from pathlib import Path

@@ -1,7 +1,5 @@
 """snapshot save, status and restore, and the defragmentation of a directory."""
 
-from __future__ import annotations
-
 import os
 from pathlib import Path
 

@@ -1,7 +1,5 @@
 """Where etcdctl drops or misreads a part of its input, ctl refuses, asks, or says so."""
 
-from __future__ import annotations
-
 import os
 from io import BytesIO
 

@@ -1,7 +1,5 @@
 """Watches that are typed: which lines are answered, and which end it, as in etcdctl 3.5."""
 
-from __future__ import annotations
-
 import json
 
 import pytest

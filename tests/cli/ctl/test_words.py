@@ -1,7 +1,5 @@
 """What ctl says of errors, and how it reads and writes Go's quoted strings."""
 
-from __future__ import annotations
-
 import re
 
 import pytest

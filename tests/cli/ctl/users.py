@@ -1,7 +1,5 @@
 """Users for tests of what commands show to whom."""
 
-from __future__ import annotations
-
 from trioetcd import Client
 
 ROOT = "--user=root:secret"

@@ -1,7 +1,5 @@
 """Runs `trioetcd serve` with exactly the arguments that a test gives."""
 
-from __future__ import annotations
-
 import http.client
 import json
 import subprocess

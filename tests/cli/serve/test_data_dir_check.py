@@ -1,7 +1,5 @@
 """A look into the data directory."""
 
-from __future__ import annotations
-
 import io
 import json
 from pathlib import Path

@@ -1,7 +1,5 @@
 """The server as a process: what it says, how it stops, and why it does not start."""
 
-from __future__ import annotations
-
 import http.client
 import json
 import signal

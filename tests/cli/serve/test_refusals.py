@@ -1,7 +1,5 @@
 """Refusals of a `serve` process reach clients that send everything before they read."""
 
-from __future__ import annotations
-
 import socket
 from contextlib import closing
 from http.client import HTTPConnection

@@ -1,7 +1,5 @@
 """The first lines of the log."""
 
-from __future__ import annotations
-
 import io
 import json
 import platform

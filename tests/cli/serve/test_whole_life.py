@@ -1,7 +1,5 @@
 """The life of a member as a process, over TLS with client certificates."""
 
-from __future__ import annotations
-
 import signal
 from pathlib import Path
 

@@ -4,8 +4,6 @@ The files are in the current directory: `NAME.pem` and `NAME-key.pem` for each c
 `trusted.pem` for the member's CAs, and `cas.pem` for those of the clients.
 """
 
-from __future__ import annotations
-
 import json
 from collections.abc import AsyncIterator
 from contextlib import AbstractAsyncContextManager, asynccontextmanager, suppress

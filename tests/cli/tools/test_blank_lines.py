@@ -1,7 +1,5 @@
 """`import` skips a few blank lines, and does not read through a file that has nothing else."""
 
-from __future__ import annotations
-
 from itertools import chain, repeat
 
 import pytest

@@ -1,7 +1,5 @@
 """A dry run changes nothing, and reports what the real run then does."""
 
-from __future__ import annotations
-
 import json
 from collections import Counter
 from pathlib import Path

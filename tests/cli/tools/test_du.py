@@ -1,7 +1,5 @@
 """`ctl du` and `util du` agree with a model of the writes, and with the database's size."""
 
-from __future__ import annotations
-
 import json
 import random
 import re

@@ -1,7 +1,5 @@
 """`ctl history`: what it transfers, and when and by whom a key was changed."""
 
-from __future__ import annotations
-
 import json
 import random
 import time

@@ -1,7 +1,5 @@
 """Imports: in their order, never silently over what is newer or somebody's own."""
 
-from __future__ import annotations
-
 import os
 import re
 

@@ -1,7 +1,5 @@
 """Kubernetes' objects as they stand in etcd, shown as kubectl shows them."""
 
-from __future__ import annotations
-
 import struct
 
 import pytest

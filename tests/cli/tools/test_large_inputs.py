@@ -1,7 +1,5 @@
 """Commands hold a bounded number of bytes, whatever the sizes of values and files."""
 
-from __future__ import annotations
-
 import json
 import tracemalloc
 from base64 import b64decode

@@ -1,7 +1,5 @@
 """Differences of texts are right, short, and cost work in proportion to the texts' length."""
 
-from __future__ import annotations
-
 import difflib
 import random
 from collections.abc import Callable

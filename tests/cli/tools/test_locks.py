@@ -1,7 +1,5 @@
 """`ctl locks`: who holds a lock, which its key does not say."""
 
-from __future__ import annotations
-
 import json
 import os
 import platform

@@ -1,7 +1,5 @@
 """What `ctl` has beyond etcdctl: history, diff, export, import, get --at, actors, top."""
 
-from __future__ import annotations
-
 import json
 
 import pytest

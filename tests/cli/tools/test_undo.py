@@ -1,7 +1,5 @@
 """`ctl undo`, and the same from the web page."""
 
-from __future__ import annotations
-
 import json
 from base64 import b64decode
 from contextlib import asynccontextmanager

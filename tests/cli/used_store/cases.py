@@ -1,7 +1,5 @@
 """What is run on the used store, in this order, and the most that it may cost."""
 
-from __future__ import annotations
-
 from typing import NamedTuple
 
 from tests.cli.used_store.contents import EARLY, HOT_VERSIONS, POD, REVISIONS

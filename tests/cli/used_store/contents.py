@@ -3,8 +3,6 @@
 Building takes minutes.  To keep the result between runs, set TRIOETCD_USED_STORE to a folder.
 """
 
-from __future__ import annotations
-
 import os
 from collections.abc import Iterable
 from pathlib import Path

@@ -1,7 +1,5 @@
 """Counts what a command costs: the bytes that it receives, and the calls that it makes."""
 
-from __future__ import annotations
-
 from typing import NamedTuple
 
 import trio

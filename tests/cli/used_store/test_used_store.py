@@ -4,8 +4,6 @@ A case is a whole server, since starting one on this store takes long.  Run pyte
 what each command has cost.
 """
 
-from __future__ import annotations
-
 import json
 import re
 import shlex

@@ -1,7 +1,5 @@
 """Data directories with a little of everything in them, and the command that works on them."""
 
-from __future__ import annotations
-
 import json
 from dataclasses import replace
 from pathlib import Path

@@ -1,7 +1,5 @@
 """`trioetcd util certs`: its certificates are accepted by trioetcd, by Go's etcd and by openssl."""
 
-from __future__ import annotations
-
 import json
 import stat
 import subprocess

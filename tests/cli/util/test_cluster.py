@@ -1,7 +1,5 @@
 """`util cluster init` and `add`: what they write, what they refuse, and what a failure leaves."""
 
-from __future__ import annotations
-
 import errno
 import os
 import stat

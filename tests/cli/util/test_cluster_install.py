@@ -3,8 +3,6 @@
 tests/docs and tests/machines run the command on whole machines.
 """
 
-from __future__ import annotations
-
 import os
 import shutil
 from pathlib import Path

@@ -1,7 +1,5 @@
 """A copy of a member's db.lmdb works like a copy of etcd's database file."""
 
-from __future__ import annotations
-
 import shutil
 
 import pytest

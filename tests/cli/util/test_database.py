@@ -1,7 +1,5 @@
 """`trioetcd util defrag`, `hashkv`, `migrate` and `wal dump`, beside etcd's own tools."""
 
-from __future__ import annotations
-
 import json
 import os
 import subprocess

@@ -1,7 +1,5 @@
 """Directories that take the place of others: a crash leaves the old ones, or the new ones."""
 
-from __future__ import annotations
-
 import os.path
 import random
 

@@ -1,7 +1,5 @@
 """A restore that fails removes what it has created, and nothing else."""
 
-from __future__ import annotations
-
 import shutil
 from pathlib import Path
 

@@ -1,7 +1,5 @@
 """`trioetcd util migrate --in-place`: members of etcd 3.4 and 3.5 go on as trioetcd, and back."""
 
-from __future__ import annotations
-
 import json
 import os
 import re

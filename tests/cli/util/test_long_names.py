@@ -1,7 +1,5 @@
 """Names of users and roles that are too long for LMDB, through everything that keeps them."""
 
-from __future__ import annotations
-
 import pytest
 
 from tests.interop.processes import GO

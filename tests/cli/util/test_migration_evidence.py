@@ -1,7 +1,5 @@
 """`migrate` takes data for complete only on evidence."""
 
-from __future__ import annotations
-
 import json
 import shutil
 from pathlib import Path

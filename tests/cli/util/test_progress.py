@@ -1,7 +1,5 @@
 """Commands that read a whole data directory show the progress of long work on a terminal."""
 
-from __future__ import annotations
-
 import errno
 import sys
 from itertools import count

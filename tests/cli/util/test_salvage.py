@@ -1,7 +1,5 @@
 """`trioetcd util salvage`: what it calls proved is right, and the rest can be restored."""
 
-from __future__ import annotations
-
 import os
 import random
 import shutil

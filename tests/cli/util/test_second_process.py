@@ -1,7 +1,5 @@
 """A check in a second process ends with its command, and its result is never lost."""
 
-from __future__ import annotations
-
 import multiprocessing
 import os
 import signal

@@ -1,7 +1,5 @@
 """`trioetcd util snapshot`: etcdutl's flags and words, and directories that members start from."""
 
-from __future__ import annotations
-
 import json
 import re
 import time

@@ -1,7 +1,5 @@
 """Commands that read a data directory say what they could not establish."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 import pytest

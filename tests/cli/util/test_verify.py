@@ -1,7 +1,5 @@
 """`trioetcd util verify`: what is whole is called so, and whatever is not is named."""
 
-from __future__ import annotations
-
 import re
 from contextlib import closing
 

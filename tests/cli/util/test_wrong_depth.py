@@ -1,7 +1,5 @@
 """A path that leads into a data directory is refused, with the path that was meant."""
 
-from __future__ import annotations
-
 import re
 
 import pytest

@@ -1,7 +1,5 @@
 """What a directory contains, for comparisons."""
 
-from __future__ import annotations
-
 import stat
 from pathlib import Path
 

@@ -1,7 +1,5 @@
 """asyncio programs: the same client, in whatever loop."""
 
-from __future__ import annotations
-
 import asyncio
 from contextlib import asynccontextmanager
 

@@ -1,7 +1,5 @@
 """Loops that are not inside Trio: how it comes to them, and goes."""
 
-from __future__ import annotations
-
 import asyncio
 import subprocess
 import sys

@@ -1,7 +1,5 @@
 """Ctrl-C comes at any instant; the program is told where it waits, and the client ends in order."""
 
-from __future__ import annotations
-
 import signal
 
 import pytest

@@ -1,7 +1,5 @@
 """What proxies do to a client, and servers behind them: they end streams, and say odd things."""
 
-from __future__ import annotations
-
 import random
 from contextlib import suppress
 

@@ -1,8 +1,7 @@
 """The marks for the proxies agree with the types of the client's public methods and classes."""
 
-from __future__ import annotations
-
 import inspect
+from annotationlib import Format, get_annotations
 
 import trioetcd.client
 from trioetcd.blocking.wrapping import proxy_of
@@ -26,7 +25,8 @@ MARK_FOR_TYPE = {  # the first match counts
 
 
 def needed_mark(method) -> Arguments:
-    types = str([one.annotation for one in inspect.signature(method).parameters.values()])
+    parameters = inspect.signature(method, annotation_format=Format.STRING).parameters
+    types = str([one.annotation for one in parameters.values()])
     return next((mark for text, mark in MARK_FOR_TYPE.items() if text in types), Arguments.PLAIN)
 
 
@@ -50,6 +50,8 @@ def test_a_forgotten_mark_is_named(monkeypatch):
 
 
 def test_every_class_with_a_lease_is_marked_as_held_by_it():
-    with_lease = {kind for kind in CLASSES if "lease" in inspect.get_annotations(kind)}
+    with_lease = {
+        kind for kind in CLASSES if "lease" in get_annotations(kind, format=Format.STRING)
+    }
     assert with_lease
     assert set(filter(is_held_by_lease, CLASSES)) == with_lease, "see @held_by_lease"

@@ -1,7 +1,5 @@
 """A task runs one call after the other, and nothing of a call reaches the next one."""
 
-from __future__ import annotations
-
 import gc
 import weakref
 from contextvars import ContextVar, copy_context

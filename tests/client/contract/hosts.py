@@ -1,7 +1,5 @@
 """What differs between the clients: how a program waits, is cancelled, and passes a point."""
 
-from __future__ import annotations
-
 import asyncio
 import sys
 import threading

@@ -1,7 +1,5 @@
 """One program for all clients: it enters a block, works in it, and suffers a fault at one point."""
 
-from __future__ import annotations
-
 from contextlib import suppress
 from itertools import count
 

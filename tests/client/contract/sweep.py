@@ -1,7 +1,5 @@
 """Runs the scenario with a fault at each of its points."""
 
-from __future__ import annotations
-
 from itertools import count
 from unittest.mock import patch
 

@@ -1,7 +1,5 @@
 """The state machine's rules hold after every order of its events."""
 
-from __future__ import annotations
-
 from itertools import permutations, product
 
 import pytest

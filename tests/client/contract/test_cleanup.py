@@ -1,7 +1,5 @@
 """After a loss, asyncio code may clean up but not go on working.  `run` has a virtual clock."""
 
-from __future__ import annotations
-
 import asyncio
 import traceback
 from contextlib import AsyncExitStack, asynccontextmanager, suppress

@@ -1,7 +1,5 @@
 """Blocks and clients that end in unusual ways, and what they leave in the process."""
 
-from __future__ import annotations
-
 import asyncio
 import gc
 import signal

@@ -1,7 +1,5 @@
 """Blocks whose entering task ends first, and blocks that are interrupted before they begin."""
 
-from __future__ import annotations
-
 import asyncio
 from contextlib import AsyncExitStack
 from dataclasses import make_dataclass

@@ -1,7 +1,5 @@
 """Each block, on each client, with a fault at each point.  Only Trio's outcomes are allowed."""
 
-from __future__ import annotations
-
 import gc
 from functools import cache
 

@@ -1,7 +1,5 @@
 """For each rule of the contract, the sweep over all points notices a bug that breaks it."""
 
-from __future__ import annotations
-
 import pytest
 
 from tests.client.contract import hosts, scenario

@@ -1,7 +1,5 @@
 """What counts as a `with` statement.  These tests are quick, so that they run on every Python."""
 
-from __future__ import annotations
-
 import sys
 from contextlib import ExitStack
 

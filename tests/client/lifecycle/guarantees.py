@@ -1,7 +1,5 @@
 """Checks of a shutdown's guarantees, which run against the real source and against planted bugs."""
 
-from __future__ import annotations
-
 import signal
 import time
 from contextlib import nullcontext

@@ -1,7 +1,5 @@
 """Starts a Python program, and follows its output."""
 
-from __future__ import annotations
-
 import subprocess
 import sys
 import threading

@@ -1,7 +1,5 @@
 """The blocking client works in `atexit` handlers, whenever they were registered."""
 
-from __future__ import annotations
-
 import sys
 
 import pytest

@@ -1,7 +1,5 @@
 """A child inherits no lock that the library's threads hold, and no log handler blocks a fork."""
 
-from __future__ import annotations
-
 import pytest
 
 from tests.client.lifecycle.process import CLIENTS, output_of

@@ -1,7 +1,5 @@
 """A server such as uWSGI forks without Python's fork handlers."""
 
-from __future__ import annotations
-
 import pytest
 
 from tests.client.lifecycle.process import output_of

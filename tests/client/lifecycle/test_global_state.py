@@ -3,8 +3,6 @@
 If you have to add something here, add it to "What changes in your process" too.
 """
 
-from __future__ import annotations
-
 import json
 
 import pytest

@@ -1,7 +1,5 @@
 """What a client imports into its program, and what it needs of Trio."""
 
-from __future__ import annotations
-
 import sys
 
 import pytest

@@ -1,7 +1,5 @@
 """Nothing that a job's function raises or leaves behind stalls its schedule or its client."""
 
-from __future__ import annotations
-
 import pytest
 
 from tests.client.lifecycle.guarantees import RUN, check_job_errors

@@ -1,7 +1,5 @@
 """A job that ends at the very moment of a shutdown."""
 
-from __future__ import annotations
-
 import asyncio
 
 import pytest

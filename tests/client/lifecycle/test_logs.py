@@ -1,7 +1,5 @@
 """Log records name their real origin, and contain no password or token."""
 
-from __future__ import annotations
-
 import base64
 import inspect
 import logging

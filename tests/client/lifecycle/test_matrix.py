@@ -1,7 +1,5 @@
 """Each client, while it waits, holds a lock or runs jobs, against each way in which it can end."""
 
-from __future__ import annotations
-
 import pytest
 import trio
 

@@ -1,7 +1,5 @@
 """Signal handlers of a host program: those from C code, and those that limit a task's time."""
 
-from __future__ import annotations
-
 import pytest
 
 from tests.client.lifecycle.process import output_of

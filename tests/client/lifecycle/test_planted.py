@@ -1,7 +1,5 @@
 """For each guarantee of a shutdown, the tests of this folder notice a bug that breaks it."""
 
-from __future__ import annotations
-
 import shutil
 from collections.abc import Callable
 from functools import partial

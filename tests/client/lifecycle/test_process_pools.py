@@ -1,7 +1,5 @@
 """The manual's workers, with jobs that start processes."""
 
-from __future__ import annotations
-
 import signal
 
 import pytest

@@ -1,7 +1,5 @@
 """With the manual's advice, a web application has one worker, which runs the current code."""
 
-from __future__ import annotations
-
 import os
 import signal
 import subprocess

@@ -1,7 +1,5 @@
 """Signals at any instant, second signals, and pauses."""
 
-from __future__ import annotations
-
 import signal
 
 import pytest

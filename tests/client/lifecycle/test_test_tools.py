@@ -1,7 +1,5 @@
 """An application's tests may freeze the time, and may start jobs with our fixtures."""
 
-from __future__ import annotations
-
 import pytest
 
 from tests.client.lifecycle.process import output_of

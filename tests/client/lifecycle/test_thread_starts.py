@@ -1,7 +1,5 @@
 """A signal or a limit of the system interrupts the blocking client as it starts a job's threads."""
 
-from __future__ import annotations
-
 import math
 import threading
 import time

@@ -1,7 +1,5 @@
 """The blocking client's jobs, whose threads can only be asked to stop."""
 
-from __future__ import annotations
-
 import threading
 import time
 from queue import SimpleQueue

@@ -1,7 +1,5 @@
 """Workers for the tests of schedules."""
 
-from __future__ import annotations
-
 import trio
 
 

@@ -1,7 +1,5 @@
 """`run_on_schedule` in the three clients."""
 
-from __future__ import annotations
-
 import asyncio
 import gc
 import threading

@@ -1,7 +1,5 @@
 """Barriers, on every server."""
 
-from __future__ import annotations
-
 from contextlib import suppress
 
 import pytest

@@ -1,7 +1,5 @@
 """A prefix that is kept at hand, on every server; how it tells of changes, as plain values."""
 
-from __future__ import annotations
-
 import pytest
 import trio
 

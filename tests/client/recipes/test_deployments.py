@@ -1,7 +1,5 @@
 """A deployment neither cuts a scheduled run off, nor repeats or loses one by changing its times."""
 
-from __future__ import annotations
-
 import pytest
 import trio
 

@@ -1,7 +1,5 @@
 """Every duration of a recipe may be a `timedelta`."""
 
-from __future__ import annotations
-
 import re
 from datetime import timedelta
 

@@ -1,7 +1,5 @@
 """With `wait`, a program can start during an outage.  The option bounds only the first contact."""
 
-from __future__ import annotations
-
 import asyncio
 from contextlib import asynccontextmanager
 from datetime import timedelta

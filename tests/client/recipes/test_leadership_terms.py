@@ -1,7 +1,5 @@
 """A program that leads again and again, through outages and lost leases."""
 
-from __future__ import annotations
-
 import itertools
 
 import pytest

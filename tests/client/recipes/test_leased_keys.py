@@ -1,7 +1,5 @@
 """Keys under a lease, on every server."""
 
-from __future__ import annotations
-
 from math import inf
 
 import pytest

@@ -1,7 +1,5 @@
 """How long others may keep a program waiting for a lock, and what it waits for."""
 
-from __future__ import annotations
-
 import math
 import warnings
 from contextlib import suppress

@@ -1,7 +1,5 @@
 """A scheduled run that takes too long is ended by its `time_limit`, or at least logged."""
 
-from __future__ import annotations
-
 import threading
 
 import pytest

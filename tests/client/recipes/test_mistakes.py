@@ -1,7 +1,5 @@
 """Plausible mistakes with recipes raise an error or are logged."""
 
-from __future__ import annotations
-
 import asyncio
 import gc
 from dataclasses import dataclass

@@ -1,7 +1,5 @@
 """`on_change` of settings and caches in the three clients."""
 
-from __future__ import annotations
-
 import asyncio
 import threading
 from contextlib import suppress

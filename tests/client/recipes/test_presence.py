@@ -1,7 +1,5 @@
 """A key that is there as long as a program is, whatever happens to servers, leases and the key."""
 
-from __future__ import annotations
-
 from contextlib import asynccontextmanager
 
 import pytest

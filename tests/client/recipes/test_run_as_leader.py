@@ -1,7 +1,5 @@
 """`run_as_leader` in the three clients."""
 
-from __future__ import annotations
-
 import asyncio
 import threading
 import time

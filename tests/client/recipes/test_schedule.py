@@ -1,7 +1,5 @@
 """A job that runs once per period: many workers, deaths, outages and wrong clocks."""
 
-from __future__ import annotations
-
 import asyncio
 import json
 import time

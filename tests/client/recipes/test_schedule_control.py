@@ -1,7 +1,5 @@
 """What a schedule records, and how other programs pause, resume and start it."""
 
-from __future__ import annotations
-
 import asyncio
 import os
 import queue

@@ -1,7 +1,5 @@
 """Typed settings: how values are read, and that invalid ones keep the last valid object."""
 
-from __future__ import annotations
-
 import asyncio
 import datetime
 import enum

@@ -1,7 +1,5 @@
 """Settings parse a burst of changes once, and never lag behind `wait_revision`."""
 
-from __future__ import annotations
-
 from dataclasses import dataclass
 
 import pytest

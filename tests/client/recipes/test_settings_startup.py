@@ -1,7 +1,5 @@
 """Settings can wait for the cluster, and can start from a fallback while a key is invalid."""
 
-from __future__ import annotations
-
 import asyncio
 from dataclasses import dataclass
 from math import inf

@@ -1,7 +1,5 @@
 """A write whose outcome is unknown takes effect once, whatever becomes of its copies."""
 
-from __future__ import annotations
-
 from itertools import product
 
 import pytest

@@ -1,7 +1,5 @@
 """Semaphores and read-write locks, on trioetcd and on Go's etcd."""
 
-from __future__ import annotations
-
 import asyncio
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import asynccontextmanager

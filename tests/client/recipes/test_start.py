@@ -1,7 +1,5 @@
 """With `start`, settings, a cache or a presence last as long as their client."""
 
-from __future__ import annotations
-
 import gc
 import threading
 from dataclasses import dataclass

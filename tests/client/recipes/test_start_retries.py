@@ -1,7 +1,5 @@
 """What `start` has begun outlasts refused logins, and a started presence outlasts an outage."""
 
-from __future__ import annotations
-
 from contextlib import asynccontextmanager
 from dataclasses import dataclass
 from functools import partial

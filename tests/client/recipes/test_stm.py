@@ -1,7 +1,5 @@
 """Software transactional memory, on every server."""
 
-from __future__ import annotations
-
 import random
 from collections import Counter
 

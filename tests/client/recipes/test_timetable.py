@@ -1,7 +1,5 @@
 """The times of schedules, especially on the days when the clocks change."""
 
-from __future__ import annotations
-
 from datetime import datetime, timedelta
 from zoneinfo import ZoneInfo
 

@@ -1,7 +1,5 @@
 """`wait=0` refuses only because of holders and real waiters, on trioetcd and on Go's etcd."""
 
-from __future__ import annotations
-
 from contextlib import AsyncExitStack, suppress
 from itertools import count
 

@@ -1,7 +1,5 @@
 """A schedule accepts any `tzinfo`."""
 
-from __future__ import annotations
-
 from datetime import datetime, timedelta, tzinfo
 
 import pytest

@@ -1,7 +1,5 @@
 """Enables authentication, and opens clients whose next login fails."""
 
-from __future__ import annotations
-
 from contextlib import asynccontextmanager
 
 import trio

@@ -1,7 +1,5 @@
 """Several servers: calls take turns, and go past those that are gone; what is not known is said."""
 
-from __future__ import annotations
-
 import random
 from contextlib import AsyncExitStack
 

@@ -1,7 +1,5 @@
 """The client on connections cut at random bytes; long form: scripts/soak/client_faults.py."""
 
-from __future__ import annotations
-
 import random
 from collections import Counter
 

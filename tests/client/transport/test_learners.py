@@ -1,7 +1,5 @@
 """A voter and a learner among the endpoints: no call fails because the learner was asked."""
 
-from __future__ import annotations
-
 import json
 import random
 import sys

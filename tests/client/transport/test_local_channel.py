@@ -1,7 +1,5 @@
 """`node.client()` has no socket, and behaves like a client that has one."""
 
-from __future__ import annotations
-
 import signal
 
 import pytest

@@ -1,7 +1,5 @@
 """Users and tokens: asked for once, and again when the server forgets them."""
 
-from __future__ import annotations
-
 import pytest
 import trio
 

@@ -1,7 +1,5 @@
 """`client.namespace`: keys are stored below a prefix, and nothing outside it can be reached."""
 
-from __future__ import annotations
-
 import pytest
 
 from trioetcd import errors, op, open_node

@@ -1,7 +1,5 @@
 """`NoAnswer`: one error to catch, whatever was asked, when no server answers."""
 
-from __future__ import annotations
-
 import pickle
 import traceback
 

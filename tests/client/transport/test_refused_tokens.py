@@ -1,7 +1,5 @@
 """Servers that refuse valid tokens for a while, as members of Go's etcd do when they are behind."""
 
-from __future__ import annotations
-
 from contextlib import asynccontextmanager
 from math import inf
 

@@ -1,7 +1,5 @@
 """A connection that makes progress in either direction is alive, and one that stops is not."""
 
-from __future__ import annotations
-
 import random
 from contextlib import asynccontextmanager
 

@@ -1,7 +1,5 @@
 """The client's `timeout` limits requests, and not the waiting for locks or events."""
 
-from __future__ import annotations
-
 import pytest
 import trio
 

@@ -1,7 +1,5 @@
 """A user in a URL is used, or the URL is refused; no error shows his password."""
 
-from __future__ import annotations
-
 import pytest
 
 from tests.seams import open_node

@@ -11,7 +11,7 @@ from trioetcd.compat.torchrun.settings import parse_settings
 
 def test_loading_the_entry_point_imports_neither_the_client_nor_torch():
     program = """if True:
-        import sys, __future__
+        import sys
         from importlib.metadata import entry_points
         point = entry_points(group="torchrun.handlers")["etcd-v3"]
         before = set(sys.modules)

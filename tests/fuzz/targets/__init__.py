@@ -1,7 +1,5 @@
 """The fuzz targets. Each module of this package is a `Target`, and works without atheris."""
 
-from __future__ import annotations
-
 import pkgutil
 from collections.abc import Iterable, Sequence
 from importlib import import_module

@@ -4,8 +4,6 @@ Frames are written with correct checksums, and optionally encrypted. A file must
 or Damaged. Contents that are accepted must be complete, and usable for looking up a time.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from contextlib import suppress
 

@@ -5,8 +5,6 @@ must read the same fields. A chain is signed after its mutation, so that its nam
 are validated. No other certificate than the one that a CA has signed may be accepted.
 """
 
-from __future__ import annotations
-
 import datetime
 import warnings
 from collections.abc import Iterator

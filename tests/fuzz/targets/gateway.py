@@ -4,8 +4,6 @@ A body must give a message or BadJSON. The message must survive the way back to 
 must equal protobuf's own. The scanner that words errors must agree with Python's parser.
 """
 
-from __future__ import annotations
-
 import json
 from collections.abc import Iterator
 from contextlib import suppress

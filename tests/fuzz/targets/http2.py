@@ -4,8 +4,6 @@ Each part of an input is a frame without its length, or an action such as "open 
 paths are compared by the same `outcome` functions as in the differential tests.
 """
 
-from __future__ import annotations
-
 import gzip
 import random
 from collections.abc import Iterator

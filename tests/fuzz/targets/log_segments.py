@@ -5,8 +5,6 @@ files. Every reader must return a result or raise its documented error. A log th
 obey Raft's rules, and must read the same after a writer has continued it.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from contextlib import suppress
 from struct import Struct
@@ -58,7 +56,7 @@ def check(data: bytes) -> None:
     reader.snapshot_records(disk, "wal")
     try:
         contents = reader.read_log(disk, "wal", snapshot)
-    except (LogCorrupt, SegmentsBroken):
+    except LogCorrupt, SegmentsBroken:
         if rest := reader.read_past_damage(disk, "wal", METADATA, snapshot):
             check_rules(rest)
     else:

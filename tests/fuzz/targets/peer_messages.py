@@ -4,8 +4,6 @@ Bytes must give messages or the documented error, however they are cut into piec
 parts of a message in its reply and in its log, so each accepted message must be encodable again.
 """
 
-from __future__ import annotations
-
 import json
 from collections.abc import Iterator
 from contextlib import suppress

@@ -4,8 +4,6 @@ A shortcut may decline any input. If it returns a result, protobuf must read the
 bytes. Otherwise, a request could pass validation and then be applied as a different request.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from contextlib import suppress
 from struct import Struct

@@ -4,8 +4,6 @@ Each parser must return a usable result or raise its documented error. Where tri
 print a value, the printed form must be read as the same value.
 """
 
-from __future__ import annotations
-
 import json
 import math
 from collections.abc import Iterator
@@ -75,7 +73,7 @@ def check_time_of_setting(data: bytes) -> None:
     for read in (dates.read_time, dates.read_date, dates.read_datetime, durations.read_duration):
         try:
             value = read(text_of(data))
-        except (Unreadable, ValueError, OverflowError, OSError):  # `read_scalar` words them
+        except Unreadable, ValueError, OverflowError, OSError:  # `read_scalar` words them
             continue
         assert read(str(value)) == value
 

@@ -4,8 +4,6 @@ A file must give its rows or the documented error, and never more bytes of rows 
 Rows must be read as they were written, and a new cluster must be able to use those that it gets.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from contextlib import suppress
 from hashlib import sha256

@@ -1,7 +1,5 @@
 """Lets code that is written for the async clients use the blocking one."""
 
-from __future__ import annotations
-
 import inspect
 from collections.abc import Coroutine
 from typing import Any

@@ -3,8 +3,6 @@
 A row gets a client, and the same client in the namespace of its own keys.
 """
 
-from __future__ import annotations
-
 from collections.abc import Awaitable, Callable
 from dataclasses import dataclass
 from functools import partial

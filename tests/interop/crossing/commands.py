@@ -3,8 +3,6 @@
 In a row, `OWN/` stands for the program's own prefix.  `scenario.py` replaces the other capitals.
 """
 
-from __future__ import annotations
-
 import json
 import re
 from base64 import b64decode

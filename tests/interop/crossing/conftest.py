@@ -1,7 +1,5 @@
 """The two releases that are compared."""
 
-from __future__ import annotations
-
 import os
 from pathlib import Path
 

@@ -1,7 +1,5 @@
 """Builds a setup from real processes, and gives it the model's history."""
 
-from __future__ import annotations
-
 import shutil
 import subprocess
 from concurrent.futures import ThreadPoolExecutor

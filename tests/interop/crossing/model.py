@@ -1,7 +1,5 @@
 """The history that every setup receives, and what follows from it.  No product code is used."""
 
-from __future__ import annotations
-
 from typing import NamedTuple
 
 Changes = dict[str, str | None]  # None deletes a key

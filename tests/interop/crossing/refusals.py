@@ -1,7 +1,5 @@
 """What a command or a call needs from a setup, and how it is refused without that."""
 
-from __future__ import annotations
-
 from enum import Flag, auto
 
 from tests.interop.crossing.setups import Setup

@@ -1,7 +1,5 @@
 """Runs the tables on a deployment, and describes each result that differs from the model."""
 
-from __future__ import annotations
-
 import asyncio
 import re
 import shlex

@@ -1,7 +1,5 @@
 """Runs the commands of one release as a script does: in processes, and without a terminal."""
 
-from __future__ import annotations
-
 import json
 import os
 import signal

@@ -1,7 +1,5 @@
 """The table of setups.  A new value in `PROPERTIES` is paired with all values of the others."""
 
-from __future__ import annotations
-
 from itertools import combinations, product
 from typing import NamedTuple
 

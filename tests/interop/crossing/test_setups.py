@@ -1,7 +1,5 @@
 """In every setup, results equal the model's, and scripts see what the last release showed them."""
 
-from __future__ import annotations
-
 import json
 import re
 from collections.abc import Iterator

@@ -1,7 +1,5 @@
 """Over a slow link, scripts get no progress and keep their timeouts, as with the last release."""
 
-from __future__ import annotations
-
 from contextlib import suppress
 from functools import partial
 

@@ -1,7 +1,5 @@
 """What people ask for: calls on keys and leases, and changes of users and roles, from a seed."""
 
-from __future__ import annotations
-
 from random import Random
 
 from google.protobuf.message import Message

@@ -1,7 +1,5 @@
 """gRPC as bytes: what a server answers, exactly, to what it was sent, exactly."""
 
-from __future__ import annotations
-
 import queue
 import threading
 from collections.abc import Callable, Iterator

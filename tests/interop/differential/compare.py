@@ -1,7 +1,5 @@
 """What was compared and what was different, for people to read."""
 
-from __future__ import annotations
-
 from collections import Counter
 from dataclasses import dataclass, field
 

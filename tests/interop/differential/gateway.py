@@ -1,7 +1,5 @@
 """The same calls as JSON over HTTP, in any of the forms that the gateway takes."""
 
-from __future__ import annotations
-
 import base64
 import http.client
 import json

@@ -3,8 +3,6 @@
 An oracle beside the servers: it knows nothing of how any of them works.
 """
 
-from __future__ import annotations
-
 from bisect import bisect_left
 from dataclasses import dataclass
 

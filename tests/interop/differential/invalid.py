@@ -1,7 +1,5 @@
 """Calls that etcd refuses, and bytes that are hardly calls at all."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from random import Random
 

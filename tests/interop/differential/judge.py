@@ -1,7 +1,5 @@
 """Whether trioetcd's answer is the reference's, or what `rules` says instead."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterable
 from itertools import groupby
 

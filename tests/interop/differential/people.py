@@ -5,8 +5,6 @@ what is compared, and the words in which he is told, over gRPC and over the gate
 been compared before.
 """
 
-from __future__ import annotations
-
 import time
 from collections import Counter
 from collections.abc import Mapping

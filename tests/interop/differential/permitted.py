@@ -4,8 +4,6 @@ Go's etcd 3.5.1 overlooks some of what a call does, which releases since then lo
 refuse is asked of trioetcd alone, for 3.5.1 would do it.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass
 

@@ -4,8 +4,6 @@ trioetcd reports the reference's release, but at least 3.6.  `OLD_ONLY` applies 
 before 3.6, whose faults later releases have fixed; `ALWAYS` applies to every reference.
 """
 
-from __future__ import annotations
-
 OURS = "trioetcd"
 REFERENCE = "etcd"
 BACKPORTED = "etcd-3.4.23"  # runs next to an old reference: it has fixes that 3.5.1 lacks

@@ -1,7 +1,5 @@
 """Drive random traffic, call by call, to all servers, and compare what comes back."""
 
-from __future__ import annotations
-
 import time
 from collections.abc import Iterator, Sequence
 from contextlib import ExitStack, contextmanager
@@ -433,7 +431,7 @@ def _rejections(call: Call) -> int:
     for decode in (partial(reencode, kind.DESCRIPTOR), kind.FromString) if kind else ():
         try:
             decode(call.request)
-        except (Malformed, TooDeep, TooManyFields, DecodeError):
+        except Malformed, TooDeep, TooManyFields, DecodeError:
             count += 1
     return count
 

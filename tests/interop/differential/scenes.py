@@ -1,7 +1,5 @@
 """Short plays that random traffic does not come upon by itself."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 
 from google.protobuf.message import Message

@@ -1,7 +1,5 @@
 """Calls that make sense, from a seed: what each kind of client might send next."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Callable
 from random import Random

@@ -7,8 +7,6 @@ left open, since that is timing: responses in a row with one revision in their h
 together.  Live ones are not: each has the revision of its own events there.
 """
 
-from __future__ import annotations
-
 import time
 from collections import Counter, defaultdict
 from collections.abc import Callable, Iterable

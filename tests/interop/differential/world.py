@@ -1,7 +1,5 @@
 """What is known of the servers' state, so that calls hit what is there about as often as not."""
 
-from __future__ import annotations
-
 from dataclasses import dataclass, field
 from random import Random
 

@@ -3,8 +3,6 @@
 Each module names the source files of its manager.  Its public coroutines are its scenarios.
 """
 
-from __future__ import annotations
-
 import inspect
 from collections.abc import Awaitable, Callable
 

@@ -4,8 +4,6 @@ Source: bitnami/containers, bitnami/etcd/3.7/debian-12/rootfs/opt/bitnami/script
 (etcd_initialize).
 """
 
-from __future__ import annotations
-
 import trio
 
 from tests.managers.cluster import Cluster

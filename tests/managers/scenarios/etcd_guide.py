@@ -4,8 +4,6 @@ Source: etcd's operations guide, chapters "Runtime reconfiguration", "Disaster r
 "Transport security model".
 """
 
-from __future__ import annotations
-
 from tests.managers.cluster import Cluster
 from tests.managers.machines import Machine, listing
 

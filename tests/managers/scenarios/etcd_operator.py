@@ -3,8 +3,6 @@
 Source: etcd-io/etcd-operator, internal/controller/etcdcluster_controller.go and utils.go.
 """
 
-from __future__ import annotations
-
 from tests.managers.cluster import Cluster
 from tests.managers.machines import Machine, listing
 

@@ -5,8 +5,6 @@ pkg/snapshot/restorer/restorer.go, and pkg/server/{backuprestoreserver,httpAPI}.
 gardener/etcd-druid, internal/component/configmap/etcdconfig.go.
 """
 
-from __future__ import annotations
-
 from tests.managers.cluster import Cluster
 from tests.managers.machines import Machine, listing
 

@@ -6,8 +6,6 @@ Source: k3s-io/k3s, pkg/etcd/etcd.go (Start, join, Reset, Restore, StartEmbedded
 rancher/rke2, pkg/executor/staticpod/staticpod.go (CurrentETCDOptions).
 """
 
-from __future__ import annotations
-
 import trio
 
 from tests.managers.cluster import Cluster

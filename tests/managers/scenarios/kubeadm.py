@@ -4,8 +4,6 @@ Source: kubernetes/kubernetes, cmd/kubeadm/app/phases/etcd/local.go.  kubeadm ha
 restores a snapshot, so administrators run `etcdutl` and start the same static pod again.
 """
 
-from __future__ import annotations
-
 import trio
 
 from tests.managers.cluster import Cluster

@@ -4,8 +4,6 @@ Source: kubernetes-sigs/kubespray, roles/etcd/templates/etcd.env.j2,
 roles/etcd/tasks/join_etcd_member.yml, and roles/recover_control_plane/etcd/tasks.
 """
 
-from __future__ import annotations
-
 import trio
 
 from tests.managers.cluster import Cluster

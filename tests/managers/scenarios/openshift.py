@@ -6,8 +6,6 @@ clustermemberremovalcontroller in pkg/operator.  `--force-new-cluster-bump-amoun
 because etcd's own releases do not have that flag.
 """
 
-from __future__ import annotations
-
 from tests.managers.cluster import Cluster
 from tests.managers.machines import Machine, listing
 

@@ -4,8 +4,6 @@ Source: siderolabs/talos, internal/app/machined/pkg/system/services/etcd.go,
 internal/app/machined/pkg/controllers/etcd/advertised_peer.go, and internal/pkg/etcd/etcd.go.
 """
 
-from __future__ import annotations
-
 from tests.managers.cluster import Cluster
 from tests.managers.machines import Machine, listing
 

@@ -1,7 +1,5 @@
 """A member with authentication on, and those who call it."""
 
-from __future__ import annotations
-
 from tests.server.node.caller import Caller
 from trioetcd.server.node.running_node import RunningNode
 from trioetcd.wire.net.network import Peer

@@ -4,8 +4,6 @@ Source: etcd api/etcdserverpb/rpc.proto, v3lock.proto and v3election.proto (goog
 grpc.health.v1.
 """
 
-from __future__ import annotations
-
 from typing import NamedTuple
 
 _TABLE = """

@@ -1,7 +1,5 @@
 """A streaming call without a connection: what the client sends and reads is in the test's hands."""
 
-from __future__ import annotations
-
 from collections import deque
 
 import trio

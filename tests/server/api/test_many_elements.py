@@ -1,7 +1,5 @@
 """Requests with very many elements: no step of the event loop handles all of them in Python."""
 
-from __future__ import annotations
-
 import json
 import sys
 import tracemalloc

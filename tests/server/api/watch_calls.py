@@ -1,7 +1,5 @@
 """Streaming calls on a node's services, with a caller's token or certificate."""
 
-from __future__ import annotations
-
 from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager
 

@@ -1,7 +1,5 @@
 """Loads a server's configuration from flags alone."""
 
-from __future__ import annotations
-
 from trioetcd.server.config.server import ServerConfig, load
 
 

@@ -1,7 +1,5 @@
 """At startup a member warns of its certificates that others will reject, with a remedy."""
 
-from __future__ import annotations
-
 import datetime
 from pathlib import Path
 

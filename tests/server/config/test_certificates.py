@@ -1,7 +1,5 @@
 """Which URLs want TLS, and whether they get it."""
 
-from __future__ import annotations
-
 import pytest
 
 from tests.server.config.loading import configured

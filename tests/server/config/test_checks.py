@@ -1,7 +1,5 @@
 """Settings that do not go together, and what is possible and worth a remark."""
 
-from __future__ import annotations
-
 import pytest
 
 from trioetcd.server.config.feature_gates import DEFAULTS, all_gates

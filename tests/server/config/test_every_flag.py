@@ -3,8 +3,6 @@
 This file follows each flag to its setting, and `test_every_setting.py` continues from there.
 """
 
-from __future__ import annotations
-
 from dataclasses import is_dataclass, replace
 
 import pytest

@@ -7,8 +7,6 @@ runs members, and records which fields of their settings they read.
 If a new setting is reported although the code uses it, turn its feature on in one of the runs.
 """
 
-from __future__ import annotations
-
 import ast
 import random
 import sys

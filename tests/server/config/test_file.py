@@ -1,7 +1,5 @@
 """`--config-file`: its keys, sections and types, and what is wrong with one."""
 
-from __future__ import annotations
-
 import json
 from typing import Any
 

@@ -1,7 +1,5 @@
 """`--join` and the flags that go with it."""
 
-from __future__ import annotations
-
 import pytest
 
 from trioetcd.server.config.node_settings import NodeSettings

@@ -1,7 +1,5 @@
 """An embedded member refuses what `serve` refuses, or warns if it can run with the value."""
 
-from __future__ import annotations
-
 from dataclasses import fields, is_dataclass
 from datetime import timedelta
 from typing import get_args, get_type_hints

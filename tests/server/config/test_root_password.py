@@ -1,7 +1,5 @@
 """The root password, from files as people save them, and from the environment."""
 
-from __future__ import annotations
-
 import pytest
 
 from trioetcd.server.config.node_settings import NodeSettings

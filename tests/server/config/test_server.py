@@ -1,7 +1,5 @@
 """From a command line, an environment or a file to a configuration, in etcd's words."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 import pytest

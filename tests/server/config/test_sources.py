@@ -1,7 +1,5 @@
 """The command line and the environment, by the rules of Go's package flag."""
 
-from __future__ import annotations
-
 from typing import Any
 
 import pytest

@@ -1,7 +1,5 @@
 """Every flag of etcd's works here, or it is said that it does not, and why."""
 
-from __future__ import annotations
-
 import pytest
 
 from tests.architecture.source import ROOT

@@ -1,7 +1,5 @@
 """Flags' values by Go's rules."""
 
-from __future__ import annotations
-
 import pytest
 
 from trioetcd.server.config.flag import parse_list, parse_urls

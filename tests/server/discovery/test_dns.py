@@ -1,7 +1,5 @@
 """The first members, out of a domain's records."""
 
-from __future__ import annotations
-
 import pytest
 
 from trioetcd.server.discovery.dns import find_in_dns

@@ -1,7 +1,5 @@
 """Members that find each other at another etcd: here, one of ours."""
 
-from __future__ import annotations
-
 import json
 import random
 import socket

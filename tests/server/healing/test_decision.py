@@ -1,7 +1,5 @@
 """The verdicts on peers, from plain values.  Member 1 judges; `tests/sim/operators` has stories."""
 
-from __future__ import annotations
-
 import re
 from dataclasses import replace
 from itertools import product

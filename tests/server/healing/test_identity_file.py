@@ -1,7 +1,5 @@
 """A healing counts only on members that have recorded it durably."""
 
-from __future__ import annotations
-
 import errno
 import random
 

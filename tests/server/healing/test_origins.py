@@ -1,7 +1,5 @@
 """When a history's origin is settled."""
 
-from __future__ import annotations
-
 from types import SimpleNamespace
 
 from trioetcd.actors.cluster.origin import EMPTY, Origin, digest

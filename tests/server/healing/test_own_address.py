@@ -1,7 +1,5 @@
 """What a member remembers of the peer URLs that `member update` has taken from it."""
 
-from __future__ import annotations
-
 import pytest
 
 from trioetcd.actors.cluster.member import Member

@@ -3,8 +3,6 @@
 Each rule is checked by itself here.  `tests/sim` has whole scenarios with damaged disks.
 """
 
-from __future__ import annotations
-
 import errno
 from contextlib import nullcontext
 

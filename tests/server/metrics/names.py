@@ -4,8 +4,6 @@
 compaction, a defragmentation and a snapshot: names, types and labels.
 """
 
-from __future__ import annotations
-
 import re
 
 ETCD_3_5: dict[str, tuple[str, tuple[str, ...]]] = {

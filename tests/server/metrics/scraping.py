@@ -1,7 +1,5 @@
 """Requests and parses a member's `/metrics`."""
 
-from __future__ import annotations
-
 import re
 
 from trioetcd.server.node.running_node import RunningNode

@@ -1,7 +1,5 @@
 """Calls over a connection, as /metrics tells of them."""
 
-from __future__ import annotations
-
 import random
 from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager

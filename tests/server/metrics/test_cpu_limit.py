@@ -1,7 +1,5 @@
 """The CPU limit is found in both versions of control groups, inside and outside containers."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 import pytest

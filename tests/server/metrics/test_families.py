@@ -1,7 +1,5 @@
 """Prometheus' text format."""
 
-from __future__ import annotations
-
 from trioetcd.server.metrics.families import counter, gauge, histogram, render
 from trioetcd.wire.support.timing import Histogram
 

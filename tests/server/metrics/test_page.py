@@ -1,7 +1,5 @@
 """/metrics of whole members: what is there, under which name, and that it moves."""
 
-from __future__ import annotations
-
 import gzip
 import re
 from fnmatch import fnmatch

@@ -1,7 +1,5 @@
 """The processes of an application that embeds its members, on a network and disks in memory."""
 
-from __future__ import annotations
-
 from collections import defaultdict
 from contextlib import asynccontextmanager
 from types import SimpleNamespace

@@ -1,7 +1,5 @@
 """Calls on a node's services, as a connection makes them, without a connection."""
 
-from __future__ import annotations
-
 from collections import deque
 from collections.abc import Sequence
 

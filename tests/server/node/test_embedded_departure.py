@@ -1,7 +1,5 @@
 """How an embedded member ends: removed by another, or by `leave`."""
 
-from __future__ import annotations
-
 import logging
 
 import pytest

@@ -1,7 +1,5 @@
 """A node inside a program: where it listens, how it ends, and that it leaves nothing behind."""
 
-from __future__ import annotations
-
 import errno
 import gc
 import json

@@ -1,7 +1,5 @@
 """A whole member inside a test: in memory, on Trio's clock."""
 
-from __future__ import annotations
-
 import json
 import random
 from contextlib import suppress

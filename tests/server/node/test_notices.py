@@ -1,7 +1,5 @@
 """Notices of one kind become one while their actor is busy: nothing that they say gets lost."""
 
-from __future__ import annotations
-
 import dataclasses
 
 import pytest

@@ -1,7 +1,5 @@
 """A member's ports: their place in the supervision tree, and what they refuse."""
 
-from __future__ import annotations
-
 import base64
 import json
 

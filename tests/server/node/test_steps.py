@@ -1,7 +1,5 @@
 """How often tasks are switched for one put: most of what a lone put costs is that."""
 
-from __future__ import annotations
-
 import random
 from collections import Counter
 from collections.abc import AsyncIterator

@@ -1,7 +1,5 @@
 """A restore on a simulated disk; see also tests/cli/util/test_snapshot.py."""
 
-from __future__ import annotations
-
 import random
 from contextlib import nullcontext
 

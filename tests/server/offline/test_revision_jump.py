@@ -1,7 +1,5 @@
 """The default jump of `snapshot restore`."""
 
-from __future__ import annotations
-
 import pytest
 
 from trioetcd.server.offline.revision_jump import (

@@ -1,7 +1,5 @@
 """Several members in one process, over a network in memory, on the test's clock."""
 
-from __future__ import annotations
-
 import random
 from collections.abc import AsyncIterator
 from contextlib import AsyncExitStack, asynccontextmanager

@@ -1,7 +1,5 @@
 """Members that consist of their links and a fake raft, which records what it receives."""
 
-from __future__ import annotations
-
 import math
 import random
 from collections.abc import AsyncIterator, Callable, Iterable, Iterator

@@ -1,7 +1,5 @@
 """Changes the membership of a cluster that runs in memory."""
 
-from __future__ import annotations
-
 import trio
 
 from tests.server.peer.cluster import PATIENCE, Cluster, Member

@@ -1,7 +1,5 @@
 """Authentication in a cluster: every member identifies users and checks permissions alike."""
 
-from __future__ import annotations
-
 import pytest
 import trio
 

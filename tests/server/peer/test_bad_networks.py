@@ -1,7 +1,5 @@
 """Whole members, clients and commands with slow DNS, stale DNS and one-way firewalls."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 
 import pytest

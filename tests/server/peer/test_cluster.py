@@ -1,7 +1,5 @@
 """Three complete members: every acknowledged write reaches all, under any leader."""
 
-from __future__ import annotations
-
 import pytest
 import trio
 

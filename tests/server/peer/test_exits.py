@@ -1,7 +1,5 @@
 """The evidence from which a member concludes that a peer's process has exited."""
 
-from __future__ import annotations
-
 from collections.abc import AsyncIterator
 from contextlib import ExitStack, asynccontextmanager
 

@@ -1,7 +1,5 @@
 """While the leadership moves as planned, no call fails that a member has begun to read."""
 
-from __future__ import annotations
-
 import random
 from collections import Counter
 from collections.abc import Awaitable, Callable

@@ -1,7 +1,5 @@
 """A leader's duties run in a nursery that is cancelled with its leadership."""
 
-from __future__ import annotations
-
 import pytest
 import trio
 import trio.testing

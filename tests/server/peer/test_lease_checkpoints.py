@@ -1,7 +1,5 @@
 """Checkpoints pass a lease's remaining TTL from one leader to the next."""
 
-from __future__ import annotations
-
 import pytest
 import trio
 

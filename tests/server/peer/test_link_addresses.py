@@ -1,7 +1,5 @@
 """Links between members: which URL they use, and which callers are accepted."""
 
-from __future__ import annotations
-
 import pytest
 import trio
 import trio.testing

@@ -1,7 +1,5 @@
 """Snapshots between members arrive whole or not at all, and raft is notified of the outcome."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from hashlib import sha256
 from types import SimpleNamespace

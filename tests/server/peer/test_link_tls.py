@@ -1,7 +1,5 @@
 """Links over real sockets with TLS and certificates on both sides."""
 
-from __future__ import annotations
-
 import os
 import socket
 from contextlib import suppress

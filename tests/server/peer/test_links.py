@@ -1,7 +1,5 @@
 """Links between members: delivery, order, and reconnection."""
 
-from __future__ import annotations
-
 from functools import partial
 
 import pytest

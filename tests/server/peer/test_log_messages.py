@@ -1,7 +1,5 @@
 """Events between members are logged with the messages and fields that tools look for."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 
 import pytest

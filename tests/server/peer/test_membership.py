@@ -1,7 +1,5 @@
 """Members come and go while the cluster serves."""
 
-from __future__ import annotations
-
 import pytest
 import trio
 

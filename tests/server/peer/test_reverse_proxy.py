@@ -1,7 +1,5 @@
 """Members name a reverse proxy that keeps them apart because it passes only HTTP/1.1."""
 
-from __future__ import annotations
-
 import random
 from contextlib import suppress
 

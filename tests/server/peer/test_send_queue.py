@@ -1,7 +1,5 @@
 """The send queue of one stream: order, batches and limits."""
 
-from __future__ import annotations
-
 import trio
 import trio.testing
 

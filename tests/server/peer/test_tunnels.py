@@ -1,7 +1,5 @@
 """Links to a member that cannot be dialed: tunnels, their TLS checks, and the failing step."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 from functools import partial
 from pathlib import Path

@@ -1,7 +1,5 @@
 """The files of a stopped member, written by hand to a disk in memory."""
 
-from __future__ import annotations
-
 import random
 from collections.abc import Sequence
 

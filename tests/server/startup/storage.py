@@ -1,7 +1,5 @@
 """Opens the storage of a member that needs no survey, without starting the member."""
 
-from __future__ import annotations
-
 import random
 
 from trioetcd.actors.backend.engine import MemoryEngine

@@ -1,7 +1,5 @@
 """What the actions of a startup keep of a member's files."""
 
-from __future__ import annotations
-
 import pytest
 
 from tests.server.startup.member_files import LAST_INDEX, LAST_TERM, VOTERS, MemberFiles, database

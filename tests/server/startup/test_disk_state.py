@@ -1,7 +1,5 @@
 """How a startup classifies a data directory by the witnesses against its log and its database."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 
 import pytest

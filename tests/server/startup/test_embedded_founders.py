@@ -1,7 +1,5 @@
 """Processes with the same settings find one cluster, whatever they have lost."""
 
-from __future__ import annotations
-
 import logging
 from itertools import permutations
 from unittest.mock import Mock

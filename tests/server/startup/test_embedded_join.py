@@ -1,7 +1,5 @@
 """Embedded nodes that join each other."""
 
-from __future__ import annotations
-
 import subprocess
 import sys
 from dataclasses import replace

@@ -1,7 +1,5 @@
 """A member's first startup: in a new cluster, after the loss of its data, or alone."""
 
-from __future__ import annotations
-
 import random
 from dataclasses import replace
 

@@ -1,7 +1,5 @@
 """--force-new-cluster, in every state that a last member may be in."""
 
-from __future__ import annotations
-
 import random
 from collections.abc import Callable, Sequence
 from dataclasses import replace

@@ -1,7 +1,5 @@
 """What a joining member checks before it changes the cluster; see also tests/sim/test_join.py."""
 
-from __future__ import annotations
-
 from contextlib import nullcontext
 from types import SimpleNamespace
 

@@ -1,7 +1,5 @@
 """What the peer port of an earlier copy tells other members while it has not decided."""
 
-from __future__ import annotations
-
 import random
 
 import pytest

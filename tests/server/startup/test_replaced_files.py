@@ -1,7 +1,5 @@
 """A member whose folders were emptied, replaced or copied, as guides for etcd advise."""
 
-from __future__ import annotations
-
 import logging
 import shutil
 from contextlib import nullcontext

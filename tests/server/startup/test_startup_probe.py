@@ -1,7 +1,5 @@
 """Probes and log lines while a member reads its storage."""
 
-from __future__ import annotations
-
 import http.client
 from contextlib import closing
 from unittest.mock import Mock

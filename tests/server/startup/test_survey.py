@@ -1,7 +1,5 @@
 """Which peers a starting member asks, and what it concludes from their responses."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 
 import pytest

@@ -1,7 +1,5 @@
 """A member list and `--initial-cluster` may name the same address differently."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 
 import pytest

@@ -1,7 +1,5 @@
 """With a library that computes wrong checksums, nothing judges or changes a member's files."""
 
-from __future__ import annotations
-
 import os
 import subprocess
 import sys

@@ -1,7 +1,5 @@
 """The states in which a killed process could leave a folder."""
 
-from __future__ import annotations
-
 import os
 import shutil
 from collections.abc import Callable, Iterator

@@ -1,7 +1,5 @@
 """Real data directories of single members, and what operators do with them."""
 
-from __future__ import annotations
-
 import subprocess
 from pathlib import Path
 

@@ -1,7 +1,5 @@
 """The names that a member creates, relative to a folder with its `data` and its `log`."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 ONE, ZERO = f"{1:016x}", f"{0:016x}"

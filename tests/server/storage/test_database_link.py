@@ -1,7 +1,5 @@
 """`member/snap/db` is the current database for programs that look for etcd's file."""
 
-from __future__ import annotations
-
 import errno
 import logging
 import os

@@ -1,7 +1,5 @@
 """The disk policy, stepped by hand."""
 
-from __future__ import annotations
-
 from functools import partial
 from itertools import product
 

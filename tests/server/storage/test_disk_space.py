@@ -1,7 +1,5 @@
 """NOSPACE is raised before a disk is full, while deleting, compacting and defragmenting work."""
 
-from __future__ import annotations
-
 import errno
 import os
 from contextlib import asynccontextmanager, suppress

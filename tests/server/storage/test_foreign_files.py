@@ -1,7 +1,5 @@
 """A member and the commands touch only their own files, however similar the names of others."""
 
-from __future__ import annotations
-
 import time
 from contextlib import closing
 from pathlib import Path

@@ -1,7 +1,5 @@
 """A startup deletes, keeps or refuses leftovers.  `tests/system/power` interrupts the real work."""
 
-from __future__ import annotations
-
 import errno
 import os
 import shutil

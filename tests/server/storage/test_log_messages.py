@@ -1,7 +1,5 @@
 """What happens to a member's files is in its log, in the words and fields that tools look for."""
 
-from __future__ import annotations
-
 import pytest
 import trio
 

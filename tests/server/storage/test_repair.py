@@ -1,7 +1,5 @@
 """Embedded members with real files repair themselves; see also tests/sim/test_repair.py."""
 
-from __future__ import annotations
-
 import sys
 from copy import copy
 from pathlib import Path

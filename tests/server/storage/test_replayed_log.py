@@ -1,7 +1,5 @@
 """The entries that a member reads at startup do not stay in its memory."""
 
-from __future__ import annotations
-
 import sys
 import tracemalloc
 from pathlib import Path

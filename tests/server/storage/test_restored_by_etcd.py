@@ -1,7 +1,5 @@
 """A directory that etcd's restore has written is converted at startup, unless it has run."""
 
-from __future__ import annotations
-
 import errno
 import os
 import shutil

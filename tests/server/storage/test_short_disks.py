@@ -1,7 +1,5 @@
 """Disks of one, two and all members fill up and are freed, and no operator acts."""
 
-from __future__ import annotations
-
 import errno
 from collections.abc import Callable
 from functools import partial

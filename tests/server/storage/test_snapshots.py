@@ -1,7 +1,5 @@
 """Receiving a leader's database while the current one is in use."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from contextlib import closing
 from dataclasses import dataclass

@@ -1,7 +1,5 @@
 """If `db.lmdb` is unusable, a database under another name is used only on proof."""
 
-from __future__ import annotations
-
 import shutil
 from contextlib import closing
 from functools import partial

@@ -1,7 +1,5 @@
 """A member whose log has an entry that it does not know stops, each time it is started."""
 
-from __future__ import annotations
-
 from contextlib import suppress
 from pathlib import Path
 

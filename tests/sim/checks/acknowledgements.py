@@ -3,8 +3,6 @@
 Unlike the final checks, this also works in a run that never recovers.
 """
 
-from __future__ import annotations
-
 from tests.sim.checks.history import Operation, Put, has_changed_keys
 from tests.sim.checks.violations import LostWrite, SplitBrain
 from tests.sim.cluster import Cluster

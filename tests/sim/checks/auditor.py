@@ -1,7 +1,5 @@
 """The checks that run throughout a simulation, and the choice of the violation to report."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from contextlib import contextmanager
 from typing import Any

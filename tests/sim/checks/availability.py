@@ -5,8 +5,6 @@ only the faults that disable a random majority, and makes all other faults perma
 that of TigerBeetle's liveness mode.
 """
 
-from __future__ import annotations
-
 from functools import partial
 
 import trio

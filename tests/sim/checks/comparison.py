@@ -1,7 +1,5 @@
 """Checks that the leader's comparison of the members' data stays quiet."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Mapping
 from contextlib import AbstractContextManager
 from unittest.mock import patch

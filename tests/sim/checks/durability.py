@@ -7,8 +7,6 @@ Nor may a crash leave files that need a recovery, which hides a bug until all me
 Source: Raft thesis §3.8; etcd's raftpb.Entry, raftpb.HardState and walpb.Snapshot.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from dataclasses import dataclass
 

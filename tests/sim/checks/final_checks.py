@@ -8,8 +8,6 @@
 - a lock had one holder at a time, and has none in the end.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping, Sequence
 from contextlib import suppress
 from dataclasses import dataclass

@@ -4,8 +4,6 @@ Times are Trio's.  An operation of unknown outcome (`result` is None) may have h
 after it was called, or never.  One that was certainly refused is not part of a history.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterable
 from dataclasses import dataclass, field

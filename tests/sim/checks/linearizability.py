@@ -5,8 +5,6 @@ independent of each other, so each is searched alone, which keeps histories shor
 against the log of all changes, which covers several keys at once, is in `serializability`.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 from typing import NamedTuple
 

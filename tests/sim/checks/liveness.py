@@ -3,8 +3,6 @@
 That holds however slow links and disks are, as long as the election timeout allows for them.
 """
 
-from __future__ import annotations
-
 import trio
 
 from tests.sim.checks.violations import Violation

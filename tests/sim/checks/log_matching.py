@@ -4,8 +4,6 @@ A wrong entry reaches a client only if it is still there when the commit index p
 Source: Raft thesis, figure 3.2 (Log Matching), §3.5.
 """
 
-from __future__ import annotations
-
 from collections import defaultdict
 from collections.abc import Callable
 

@@ -6,8 +6,6 @@ applied at that revision (state machine safety).  It also checks that a term has
 Source: Raft thesis §3.2 (figure 3.2: Election Safety, State Machine Safety).
 """
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from itertools import groupby
 from unittest.mock import patch

@@ -1,7 +1,5 @@
 """Operations of clients, for histories that are written by hand."""
 
-from __future__ import annotations
-
 from tests.sim.checks.history import Event, Operation
 
 K, L = b"k", b"l"

@@ -4,8 +4,6 @@ Without one, a client is harmed only if another leader is at work at that very m
 Source: Raft thesis §3.4, §3.6.1, §4.1, §6.4.
 """
 
-from __future__ import annotations
-
 from collections import defaultdict
 from collections.abc import Callable, Set
 from itertools import count

@@ -6,8 +6,6 @@ because a lost write or a stale read is the better report.
 Source: Raft thesis, figures 3.1 and 3.2, §3.6.2, §6.4.
 """
 
-from __future__ import annotations
-
 from collections import Counter, defaultdict
 from collections.abc import Callable
 from dataclasses import dataclass, field

@@ -6,8 +6,6 @@ Every read agrees with the changes up to its revision.  Revisions never run agai
 write, a stale read, a write applied twice and a split brain each break one of the rules.
 """
 
-from __future__ import annotations
-
 from bisect import bisect_left, bisect_right
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from dataclasses import replace

@@ -4,8 +4,6 @@ Each link and each disk gets a delay that the election timeout allows for.  Clie
 use leases all the while, so that the members always have uncommitted and unapplied entries.
 """
 
-from __future__ import annotations
-
 from contextlib import suppress
 from itertools import combinations
 

@@ -1,7 +1,5 @@
 """Random histories, and histories of watches."""
 
-from __future__ import annotations
-
 import random
 from collections.abc import Callable
 from dataclasses import replace

@@ -1,7 +1,5 @@
 """Histories of single keys that are linearizable, and such that are not."""
 
-from __future__ import annotations
-
 import pytest
 
 from tests.sim.checks.history import (

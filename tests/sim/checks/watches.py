@@ -5,8 +5,6 @@ Source: etcd's documentation of the watch guarantees (ordered, unique, reliable,
 bookmarkable).
 """
 
-from __future__ import annotations
-
 from tests.sim.checks.history import Delivery, Event, WatchRecord
 from tests.sim.checks.serializability import Log
 from tests.sim.checks.violations import MissedEvent, WrongEvent

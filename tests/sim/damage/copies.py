@@ -1,7 +1,5 @@
 """Rolls simulated members back to copies of their disks, and restarts them."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 
 import trio

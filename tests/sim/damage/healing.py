@@ -1,7 +1,5 @@
 """Damages the files of a simulated member, and observes its recovery."""
 
-from __future__ import annotations
-
 import random
 from dataclasses import replace
 

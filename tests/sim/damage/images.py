@@ -1,7 +1,5 @@
 """The disk of a simulated member as a value, and the kinds of damage to its files."""
 
-from __future__ import annotations
-
 import random
 from collections.abc import Sequence
 from dataclasses import dataclass, replace

@@ -1,7 +1,5 @@
 """A simulated cluster with known keys, damage to its databases, and checks of their repair."""
 
-from __future__ import annotations
-
 from collections.abc import AsyncIterator, Callable
 from contextlib import asynccontextmanager, suppress
 from itertools import count

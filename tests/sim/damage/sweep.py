@@ -11,8 +11,6 @@ The exceptions are disks that look exactly as they did at an earlier moment: a s
 majority of empty ones.
 """
 
-from __future__ import annotations
-
 import random
 from collections.abc import Iterator
 from contextlib import contextmanager, suppress

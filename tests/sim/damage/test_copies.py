@@ -1,7 +1,5 @@
 """Clusters in which `member/wal` and `member/snap` are replaced by earlier copies."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 
 import pytest

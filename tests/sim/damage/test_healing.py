@@ -1,7 +1,5 @@
 """Members that have lost their log or their volume abstain, and are healed; histories never mix."""
 
-from __future__ import annotations
-
 import random
 from dataclasses import replace
 from pathlib import Path

@@ -1,7 +1,5 @@
 """A sample of the sweep; `scripts/soak/disk_damage.py` runs all of it."""
 
-from __future__ import annotations
-
 import random
 from collections.abc import Iterator
 

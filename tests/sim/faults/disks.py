@@ -1,7 +1,5 @@
 """Disks that are slow, hang, fill up or fail, but keep what was synced."""
 
-from __future__ import annotations
-
 import errno
 
 import trio

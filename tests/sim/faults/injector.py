@@ -5,8 +5,6 @@ fault.  Faults may overlap and affect any number of members, except that only on
 is without its data.
 """
 
-from __future__ import annotations
-
 import math
 from collections import Counter
 from collections.abc import AsyncIterator, Awaitable, Callable, Collection, Iterable

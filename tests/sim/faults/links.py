@@ -1,7 +1,5 @@
 """Faults of the network and of DNS."""
 
-from __future__ import annotations
-
 import math
 from itertools import permutations
 

@@ -1,7 +1,5 @@
 """Features that deliver messages which Raft must tolerate, but which real links rarely produce."""
 
-from __future__ import annotations
-
 from collections import defaultdict, deque
 from dataclasses import replace
 from functools import partial

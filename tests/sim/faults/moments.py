@@ -4,8 +4,6 @@ Each of them also arranges what follows, so that a member which has lost somethi
 to decide the history.
 """
 
-from __future__ import annotations
-
 from itertools import cycle, permutations, product
 
 import trio

@@ -1,7 +1,5 @@
 """Faults that end or pause a member's process, or move the leadership."""
 
-from __future__ import annotations
-
 import random
 from collections.abc import Callable
 from contextlib import suppress

@@ -1,7 +1,5 @@
 """Faults that cost a member its data.  Each lasts until the member has recovered."""
 
-from __future__ import annotations
-
 import math
 import struct
 from collections.abc import AsyncIterator, Callable, Iterable

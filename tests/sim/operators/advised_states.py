@@ -1,7 +1,5 @@
 """The states in which a member or `doctor` gives advice that can lose data, with its choices."""
 
-from __future__ import annotations
-
 from collections.abc import Awaitable, Callable
 from dataclasses import replace
 from typing import NamedTuple

@@ -5,8 +5,6 @@ one of them from left to right, and carries out each phrase.  A step that it doe
 fails the test, and so does the loss of a write or a voter that the choice has not announced.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Awaitable, Callable
 from dataclasses import dataclass, field

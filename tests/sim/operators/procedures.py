@@ -8,8 +8,6 @@ but disturb a site.  A *retired* machine was a member of a site, and may be swit
 Between two steps of a procedure, the operator may restart all running members (`restarts.py`).
 """
 
-from __future__ import annotations
-
 from collections.abc import Awaitable, Callable
 from itertools import count
 from pathlib import Path

@@ -5,8 +5,6 @@ lacks some writes.  If it also starts first, it is alone with the machines that 
 refused, since those keep running.
 """
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 
 import trio

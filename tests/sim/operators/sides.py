@@ -5,8 +5,6 @@ may exit, or give up its data, only while another side of its cluster has a lead
 may at most refuse clients, which the checks of `Site` limit.
 """
 
-from __future__ import annotations
-
 import math
 from collections import defaultdict
 

@@ -11,8 +11,6 @@ can be strict:
 - All of that still holds if the members restart in any order, between or during the procedures.
 """
 
-from __future__ import annotations
-
 import random
 from collections import Counter
 from collections.abc import Awaitable, Callable

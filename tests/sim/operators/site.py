@@ -3,8 +3,6 @@
 This is the model against which the members are judged.  It shares no code with their rules.
 """
 
-from __future__ import annotations
-
 from dataclasses import dataclass, field, replace
 from typing import Any, NamedTuple
 

@@ -1,7 +1,5 @@
 """Helpers for fixed stories, which use the simulated operator without its random choices."""
 
-from __future__ import annotations
-
 from collections.abc import Awaitable, Callable, Mapping
 from contextlib import AbstractAsyncContextManager
 from dataclasses import replace

@@ -1,7 +1,5 @@
 """Following the printed advice word by word, under writes, loses only what the advice announces."""
 
-from __future__ import annotations
-
 import re
 
 import pytest

@@ -1,7 +1,5 @@
 """If the rules for peers let a clone vote, the comparison reports the result until it is fixed."""
 
-from __future__ import annotations
-
 import re
 from functools import partial
 

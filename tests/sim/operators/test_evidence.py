@@ -1,7 +1,5 @@
 """Each kind of evidence outlasts silence and restarts, and ends when the operator acts."""
 
-from __future__ import annotations
-
 import json
 from types import SimpleNamespace
 

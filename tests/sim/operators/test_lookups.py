@@ -1,7 +1,5 @@
 """A member is added by its IP address and started by name, while DNS lookups fail."""
 
-from __future__ import annotations
-
 import pytest
 import trio
 

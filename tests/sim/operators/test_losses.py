@@ -1,7 +1,5 @@
 """Each rule for peers prevents a loss: its story passes with the rule, and fails without it."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Awaitable, Callable
 from itertools import product

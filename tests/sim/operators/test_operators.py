@@ -1,7 +1,5 @@
 """Some seeds of the operators' simulation, and stories that its random steps do not reach."""
 
-from __future__ import annotations
-
 import pytest
 import trio
 

@@ -3,8 +3,6 @@
 The random simulations also check that no healthy member is suspected (`checks/comparison.py`).
 """
 
-from __future__ import annotations
-
 from contextlib import suppress
 from functools import partial
 from itertools import count

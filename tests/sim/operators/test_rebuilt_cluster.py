@@ -1,7 +1,5 @@
 """A cluster is installed anew on its first machine and on new ones, and then meets old machines."""
 
-from __future__ import annotations
-
 import pytest
 import trio
 

@@ -1,7 +1,5 @@
 """Where a member refuses although etcd serves, its message names a remedy that works."""
 
-from __future__ import annotations
-
 from functools import partial
 
 import pytest

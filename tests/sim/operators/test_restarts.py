@@ -1,7 +1,5 @@
 """All members restart, in each order, at each step of each procedure, next to a refused clone."""
 
-from __future__ import annotations
-
 from itertools import permutations
 
 import pytest

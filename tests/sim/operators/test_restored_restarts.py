@@ -1,7 +1,5 @@
 """A restored member may restart at any time before its cluster has elected a leader."""
 
-from __future__ import annotations
-
 import pytest
 import trio
 

@@ -1,7 +1,5 @@
 """One of two voters loses its data, and the other one heals it without a leader."""
 
-from __future__ import annotations
-
 import pytest
 import trio
 

@@ -1,7 +1,5 @@
 """A planted bug, and the search for a seed that notices it."""
 
-from __future__ import annotations
-
 import re
 import shutil
 import subprocess

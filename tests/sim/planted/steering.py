@@ -1,7 +1,5 @@
 """Bugs in the pauses, requests, skips and records of schedules."""
 
-from __future__ import annotations
-
 from tests.sim.planted.bug import Bug, Edit
 from tests.sim.recipes.violations import LostJob, RepeatedJob, WrongJob
 

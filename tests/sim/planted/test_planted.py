@@ -1,7 +1,5 @@
 """The simulation notices every planted bug."""
 
-from __future__ import annotations
-
 import ast
 
 import pytest

@@ -4,8 +4,6 @@ Witnesses that only the member's fault affects check the rule: a client of all m
 one load balancer, and a client of a gRPC proxy.  Each has a watch from before the fault.
 """
 
-from __future__ import annotations
-
 from collections.abc import AsyncIterator, Callable, Sequence
 from contextlib import AsyncExitStack, asynccontextmanager, suppress
 from itertools import cycle

@@ -5,8 +5,6 @@ begin in the middle of a burst of work: at a request or a response of one progra
 program holds or waits for as much as possible.  The others find the programs idle.
 """
 
-from __future__ import annotations
-
 from collections.abc import Awaitable, Callable, Iterator, Sequence
 from contextlib import ExitStack, contextmanager, suppress
 from functools import partial

@@ -3,8 +3,6 @@
 Workloads wait only through the client and through `Program`, so the same code runs on both.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Awaitable, Callable, Iterator
 from contextlib import contextmanager

@@ -1,7 +1,5 @@
 """Faults of single requests, injected between a real client and its connections."""
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Callable
 from contextlib import suppress

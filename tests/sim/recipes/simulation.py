@@ -15,8 +15,6 @@ The models know the recipes only by their public methods and documented keys.  T
 programs were told with the true history of the store (`store.py`).
 """
 
-from __future__ import annotations
-
 import logging
 import random
 import warnings

@@ -1,7 +1,5 @@
 """The true history of the programs' keys, which the observer reads from the members' memory."""
 
-from __future__ import annotations
-
 from tests.sim.checks.history import Event
 from tests.sim.checks.observer import Observer
 

@@ -1,7 +1,5 @@
 """Clients get around a member that does not serve, and stay calm if no member does better."""
 
-from __future__ import annotations
-
 import logging
 from contextlib import suppress
 

@@ -1,7 +1,5 @@
 """A few of the seeds that `scripts/simulate.py --recipes` runs."""
 
-from __future__ import annotations
-
 import pytest
 
 from tests.sim.recipes.faults import CONSTANT, EPISODES

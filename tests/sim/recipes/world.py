@@ -1,7 +1,5 @@
 """What the programs, the workloads and the faults of one seed share."""
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Collection, Iterator
 from contextlib import contextmanager

@@ -1,7 +1,5 @@
 """Clients that change permissions, take backups and defragment during faults."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from contextlib import suppress
 from hashlib import sha256

@@ -3,8 +3,6 @@
 The calls that a client begins together share a connection and arrive in one piece, or nearly so.
 """
 
-from __future__ import annotations
-
 import random
 from collections.abc import Awaitable, Callable, Sequence
 

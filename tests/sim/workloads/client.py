@@ -4,8 +4,6 @@ Every value that is put is unique, so that a read shows which write it saw.  A c
 if the answer leaves open whether the server did it, the operation's outcome is unknown.
 """
 
-from __future__ import annotations
-
 import copy
 import random
 from collections.abc import AsyncIterator, Awaitable, Callable, Iterator, Sequence
@@ -516,7 +514,7 @@ def _deadline(seconds: float) -> Iterator[None]:
     try:
         with trio.fail_after(seconds):
             yield
-    except (trio.TooSlowError, trio.BrokenResourceError):
+    except trio.TooSlowError, trio.BrokenResourceError:
         raise DeadlineExceeded from None
 
 

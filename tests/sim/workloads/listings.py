@@ -4,8 +4,6 @@ An answer must agree, byte for byte, with the log of changes at its revision: ke
 and whether there are more keys than the limit.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterator, Sequence
 from itertools import islice
 from typing import Any

@@ -5,8 +5,6 @@ higher than those before.  This needs leases that do not end early, and a client
 block in time, keeps its place in the queue, and has only one.
 """
 
-from __future__ import annotations
-
 import random
 from collections.abc import Sequence
 from dataclasses import dataclass

@@ -4,8 +4,6 @@ The old member is removed for good.  A new one with an empty disk takes its name
 as a learner.  So clients need no new URLs, and all kinds of membership changes happen.
 """
 
-from __future__ import annotations
-
 import random
 from collections.abc import Callable, Sequence
 from dataclasses import replace

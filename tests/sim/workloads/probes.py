@@ -5,8 +5,6 @@ them would make every seed slow.  The prober looks inside the members to choose 
 results are judged like those of any other client.
 """
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Awaitable, Callable, Sequence
 from functools import partial

@@ -1,7 +1,5 @@
 """A client that sets quotas on nested prefixes, and writes against their limits."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from contextlib import suppress
 

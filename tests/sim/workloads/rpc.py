@@ -1,7 +1,5 @@
 """Calls of etcd's API by name, each sent once to one member, without a deadline or a retry."""
 
-from __future__ import annotations
-
 from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager
 from typing import Any

@@ -1,7 +1,5 @@
 """Leases that never expire, so that every restart, snapshot and election has some to carry over."""
 
-from __future__ import annotations
-
 from contextlib import suppress
 
 import trio
@@ -66,7 +64,7 @@ async def _insist(client: Client, method: str, **fields: int) -> None:
     while True:
         try:
             await client.rpc(method, **fields)
-        except (LeaseExists, LeaseNotFound):
+        except LeaseExists, LeaseNotFound:
             raise
         except EtcdError:
             await trio.sleep(RETRY_SECONDS)

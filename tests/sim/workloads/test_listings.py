@@ -1,7 +1,5 @@
 """The checker of lists: it accepts what is exact, and nothing else."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 
 import pytest

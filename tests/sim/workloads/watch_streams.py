@@ -4,8 +4,6 @@
 where it had stopped.
 """
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from itertools import count
 

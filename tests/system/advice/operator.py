@@ -4,8 +4,6 @@ In the end, every member must accept a write and have all acknowledged ones.  A 
 writes only where it asks for an earlier state, or quotes the words that announce the loss.
 """
 
-from __future__ import annotations
-
 import signal
 from collections import Counter
 from collections.abc import AsyncIterator

@@ -1,7 +1,5 @@
 """Advice on a member whose keys differ from those of the majority."""
 
-from __future__ import annotations
-
 import json
 from contextlib import closing
 

@@ -1,7 +1,5 @@
 """An embedded member explains a root password that came too late."""
 
-from __future__ import annotations
-
 import sys
 
 import pytest

@@ -1,7 +1,5 @@
 """The table's rows.  Each fault strikes the victim during a block, and is repaired after it."""
 
-from __future__ import annotations
-
 import fcntl
 import os
 import signal

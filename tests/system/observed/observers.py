@@ -1,7 +1,5 @@
 """The table's columns.  An observer returns its current complaints, with members' names in them."""
 
-from __future__ import annotations
-
 import json
 import re
 import subprocess

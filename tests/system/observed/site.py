@@ -1,7 +1,5 @@
 """A cluster of three processes, whose member m0 is equipped for a fault."""
 
-from __future__ import annotations
-
 import datetime
 from collections.abc import AsyncIterator
 from contextlib import ExitStack, asynccontextmanager

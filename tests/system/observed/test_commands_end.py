@@ -1,7 +1,5 @@
 """Under each lasting fault, the commands end by themselves, at the victim and at all members."""
 
-from __future__ import annotations
-
 from itertools import product
 
 import pytest

@@ -1,7 +1,5 @@
 """Under each lasting fault, all observers name the victim alone, and `--can-stop` is right."""
 
-from __future__ import annotations
-
 import json
 import re
 import shlex

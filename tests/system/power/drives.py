@@ -5,8 +5,6 @@ clone of the image, which XFS makes in one step, is the device after a power cut
 frozen or shut down.  The volatile cache of a real drive is not modelled.
 """
 
-from __future__ import annotations
-
 import ctypes
 import itertools
 import os

@@ -1,7 +1,5 @@
 """`trioetcd` with a planted bug: it acknowledges writes at once, and syncs only now and then."""
 
-from __future__ import annotations
-
 import itertools
 import runpy
 from unittest.mock import patch

@@ -3,8 +3,6 @@
 The next startup has all data and leaves only the usual files, or it refuses, and its advice works.
 """
 
-from __future__ import annotations
-
 import os
 import random
 import re

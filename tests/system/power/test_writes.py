@@ -1,7 +1,5 @@
 """Members lose their power while clients write, and keep every acknowledged write."""
 
-from __future__ import annotations
-
 import itertools
 import random
 import signal

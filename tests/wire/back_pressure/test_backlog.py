@@ -1,7 +1,5 @@
 """The back-pressure rule, stepped by hand."""
 
-from __future__ import annotations
-
 import pytest
 
 from trioetcd.wire.back_pressure.backlog import (

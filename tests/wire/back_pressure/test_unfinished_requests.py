@@ -1,7 +1,5 @@
 """Requests count towards the bound of all connections only if their clients are slow."""
 
-from __future__ import annotations
-
 import gzip
 import tracemalloc
 from collections.abc import AsyncIterator

@@ -3,8 +3,6 @@
 Each case makes its own CAs, with unique names, so that one server can trust those of all cases.
 """
 
-from __future__ import annotations
-
 import itertools
 from collections.abc import Callable
 from dataclasses import dataclass

@@ -3,8 +3,6 @@
 It uses no X.509 library, since those refuse to write much of what is in use.
 """
 
-from __future__ import annotations
-
 import base64
 import datetime
 import ipaddress

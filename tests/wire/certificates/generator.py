@@ -3,8 +3,6 @@
 A seed determines everything but the keys' bits and the current time, so verdicts can be recorded.
 """
 
-from __future__ import annotations
-
 import random
 from collections.abc import Sequence
 from typing import Any, TypeVar

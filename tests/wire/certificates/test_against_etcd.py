@@ -3,8 +3,6 @@
 `scripts/soak/certificates.py` compares many more generated chains.
 """
 
-from __future__ import annotations
-
 from pathlib import Path
 
 import pytest

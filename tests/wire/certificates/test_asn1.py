@@ -1,7 +1,5 @@
 """The DER decoder, with values that are written out by hand.  Source: X.690 §8, §10."""
 
-from __future__ import annotations
-
 import pytest
 
 from tests.wire.certificates import forge as f

@@ -1,7 +1,5 @@
 """The limits that a CA sets, at each depth of a chain.  Source: RFC 5280 §6.1."""
 
-from __future__ import annotations
-
 import pytest
 
 from tests.wire.certificates import forge as f

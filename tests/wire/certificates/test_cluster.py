@@ -1,7 +1,5 @@
 """A cluster with the certificates of the guide that most people follow, and a renewed CA."""
 
-from __future__ import annotations
-
 import json
 import subprocess
 from pathlib import Path

@@ -1,7 +1,5 @@
 """Each field of a certificate, at the limits of what it may hold."""
 
-from __future__ import annotations
-
 from datetime import UTC, datetime, timedelta
 
 import pytest

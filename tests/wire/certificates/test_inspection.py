@@ -1,7 +1,5 @@
 """`certs check FILE…` predicts the verdict on a certificate, and says what to change."""
 
-from __future__ import annotations
-
 import datetime
 
 import pytest

@@ -1,7 +1,5 @@
 """PEM files as people save them: they work, or the error names the cause."""
 
-from __future__ import annotations
-
 import ssl
 import subprocess
 import textwrap

@@ -1,7 +1,5 @@
 """Parsing and validation of chains, without a connection."""
 
-from __future__ import annotations
-
 import random
 from contextlib import suppress
 

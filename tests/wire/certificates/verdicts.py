@@ -3,8 +3,6 @@
 A member validates clients' certificates on its two ports, and servers' certificates when it dials.
 """
 
-from __future__ import annotations
-
 import selectors
 import socket
 import subprocess

@@ -1,7 +1,5 @@
 """Verifies a chain of forged certificates."""
 
-from __future__ import annotations
-
 from tests.wire.certificates import forge as f
 from tests.wire.certificates.cases import Sample
 from trioetcd.wire.certificates.asn1 import Malformed
@@ -24,6 +22,6 @@ def verify(sample: Sample, host: str | None = None) -> VerifiedChain:
 def is_accepted(sample: Sample, host: str | None = None) -> bool:
     try:
         verify(sample, host)
-    except (CertificateRejected, Malformed):
+    except CertificateRejected, Malformed:
         return False
     return True

@@ -3,8 +3,6 @@
 What the server says is read with hyperframe and hpack, not with code of ours.
 """
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import AsyncIterator, Callable
 from contextlib import asynccontextmanager

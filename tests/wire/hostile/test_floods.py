@@ -4,8 +4,6 @@ What the server took in before it stopped is counted at the test's end of the st
 on it is a bound on what it can have kept.
 """
 
-from __future__ import annotations
-
 from functools import partial
 
 import pytest

@@ -4,8 +4,6 @@ Rows about streams are tried on one with a unary call and on one of h2's streams
 client cannot know which it is on.
 """
 
-from __future__ import annotations
-
 from dataclasses import dataclass
 
 import pytest

@@ -18,8 +18,6 @@ The server accepts the same requests as etcd 3.5.1 on a port without TLS, and re
 with the same codes.  The exception is a wrong `content-length`, which etcd rejects only with TLS.
 """
 
-from __future__ import annotations
-
 from collections.abc import AsyncIterator, Callable
 from contextlib import asynccontextmanager
 from typing import Any

@@ -1,7 +1,5 @@
 """An HTTP/1.1 server behind a stream in memory, and clients that play a script."""
 
-from __future__ import annotations
-
 from collections.abc import AsyncIterator, Awaitable, Callable
 from contextlib import asynccontextmanager
 

@@ -1,7 +1,5 @@
 """A response whose client has gone is freed at once: full collections are rare in a member."""
 
-from __future__ import annotations
-
 import gc
 import weakref
 

@@ -1,7 +1,5 @@
 """The reader finds the requests that h11 alone finds, and h11 accepts the responses."""
 
-from __future__ import annotations
-
 import random
 
 import h11

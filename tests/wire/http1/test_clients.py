@@ -1,7 +1,5 @@
 """Clients of an HTTP/1.1 server that go away, or are slow."""
 
-from __future__ import annotations
-
 from collections.abc import AsyncIterator
 
 import pytest

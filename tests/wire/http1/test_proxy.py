@@ -1,7 +1,5 @@
 """Clients connect through the proxy that the environment names, as etcdctl does."""
 
-from __future__ import annotations
-
 import base64
 import traceback
 from contextlib import asynccontextmanager, suppress

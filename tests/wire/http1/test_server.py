@@ -1,7 +1,5 @@
 """Requests to an HTTP/1.1 server, and its answers."""
 
-from __future__ import annotations
-
 from collections.abc import AsyncIterator
 
 import pytest

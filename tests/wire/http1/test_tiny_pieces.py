@@ -1,7 +1,5 @@
 """Input in tiny pieces: other tasks run while it is decoded."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 
 import h11

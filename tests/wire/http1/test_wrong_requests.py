@@ -1,7 +1,5 @@
 """What an HTTP/1.1 server refuses, and how it ends."""
 
-from __future__ import annotations
-
 import pytest
 import trio
 import trio.testing

@@ -1,7 +1,5 @@
 """The heads of chunked and WebSocket requests, and a handler that consumes what follows."""
 
-from __future__ import annotations
-
 from trioetcd.wire.http import HTTPRequest, HTTPResponse
 from trioetcd.wire.websocket import WebSocket
 

@@ -1,7 +1,5 @@
 """Generates frames from a server, and records what a client's connection does with them."""
 
-from __future__ import annotations
-
 import random
 from collections.abc import Iterator
 from types import SimpleNamespace

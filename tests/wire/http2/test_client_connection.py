@@ -1,7 +1,5 @@
 """The client's half of a connection: against h2 as the server, and against servers that err."""
 
-from __future__ import annotations
-
 import random
 import struct
 from collections.abc import Callable, Iterator

@@ -4,8 +4,6 @@ A script of calls and of the server's bytes runs on both kinds of connection.  T
 same bytes, tell the calls the same, and leave h2 in the same state.
 """
 
-from __future__ import annotations
-
 import inspect
 from collections.abc import Iterator
 

@@ -1,7 +1,5 @@
 """A copy of h2's state after a preface is as good as the original, and independent of it."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 
 import pytest

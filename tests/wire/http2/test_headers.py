@@ -1,7 +1,5 @@
 """Header blocks: our decoder against hpack's, what is remembered, and what we encode."""
 
-from __future__ import annotations
-
 import random
 
 import hpack
@@ -41,7 +39,7 @@ def decoded_by_hpack(decoder: hpack.Decoder, data: bytes) -> object:
         return tuple((bytes(n), bytes(v)) for n, v in decoder.decode(data, raw=True))
     except OversizedHeaderListError:
         return "too many"
-    except (HPACKError, IndexError):
+    except HPACKError, IndexError:
         return "bad"
 
 

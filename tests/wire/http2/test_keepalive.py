@@ -1,7 +1,5 @@
 """Whose pings are too many, and when the server asks."""
 
-from __future__ import annotations
-
 import random
 
 import pytest

@@ -1,7 +1,5 @@
 """Who sends next, and how much, when not everything can be sent at once."""
 
-from __future__ import annotations
-
 import random
 from collections import deque
 

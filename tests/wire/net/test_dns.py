@@ -1,7 +1,5 @@
 """Services and addresses, from a name server of the test's own."""
 
-from __future__ import annotations
-
 from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager
 

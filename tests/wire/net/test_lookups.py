@@ -1,7 +1,5 @@
 """Lookups while DNS is slow."""
 
-from __future__ import annotations
-
 import socket
 
 import pytest

@@ -1,7 +1,5 @@
 """The network seam: the machine's network and the one in memory keep the same promises."""
 
-from __future__ import annotations
-
 import errno
 from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager

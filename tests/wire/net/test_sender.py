@@ -1,7 +1,5 @@
 """`Sender` tells whether a peer reads."""
 
-from __future__ import annotations
-
 import trio
 import trio.testing
 

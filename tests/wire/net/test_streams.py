@@ -1,7 +1,5 @@
 """Direct socket I/O."""
 
-from __future__ import annotations
-
 import socket
 
 import pytest

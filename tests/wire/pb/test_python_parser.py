@@ -1,7 +1,5 @@
 """Protobuf's parsers in C and in Python read the same in what may stand in the log."""
 
-from __future__ import annotations
-
 import os
 import subprocess
 import sys

@@ -1,7 +1,5 @@
 """Varints are protobuf's, by whichever function they are made."""
 
-from __future__ import annotations
-
 import pytest
 
 from trioetcd.wire.pb import etcdserverpb

@@ -1,7 +1,5 @@
 """The I/O loop of a port, with each poller: batches, pauses, errors and output."""
 
-from __future__ import annotations
-
 import gc
 import socket
 import sys

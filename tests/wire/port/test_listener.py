@@ -1,7 +1,5 @@
 """One port, several protocols, and peers that do not behave."""
 
-from __future__ import annotations
-
 import errno
 from pathlib import Path
 

@@ -1,7 +1,5 @@
 """Syncs of files; `tests/test_disk_errors.py` tests what happens when they fail."""
 
-from __future__ import annotations
-
 import errno
 import sys
 import threading

@@ -1,7 +1,5 @@
 """`ask_all` asks concurrently, and leaves out what has failed or was not waited for."""
 
-from __future__ import annotations
-
 import pytest
 import trio
 

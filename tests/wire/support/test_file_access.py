@@ -1,7 +1,5 @@
 """Whatever replaces a file keeps its mode and, as root, its owner; secrets are never open."""
 
-from __future__ import annotations
-
 import datetime
 import os
 import stat

@@ -1,7 +1,5 @@
 """Tasks that run only while a block does, and to its very end."""
 
-from __future__ import annotations
-
 import trio
 import trio.testing
 

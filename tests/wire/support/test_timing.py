@@ -1,7 +1,5 @@
 """Long steps are counted by kind, once for all who share an event loop."""
 
-from __future__ import annotations
-
 import trio
 import trio.testing
 

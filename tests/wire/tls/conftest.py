@@ -1,7 +1,5 @@
 """A CA, and a server that asks clients for its certificates."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 import pytest

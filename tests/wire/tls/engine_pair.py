@@ -1,7 +1,5 @@
 """Connects two TLS engines in memory."""
 
-from __future__ import annotations
-
 from trioetcd.wire.tls.engine import TLSEngine
 
 VERSIONS = ["TLS1.2", "TLS1.3"]

@@ -1,7 +1,5 @@
 """Handshakes between a port and a client, and their outcomes."""
 
-from __future__ import annotations
-
 import ssl
 
 import pytest

@@ -1,7 +1,5 @@
 """Contexts of Python's `ssl` that verify certificates by themselves: other programs than ours."""
 
-from __future__ import annotations
-
 import ssl
 
 from trioetcd.wire.tls.factory import TLSSettings

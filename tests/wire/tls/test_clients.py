@@ -1,7 +1,5 @@
 """Clients of other libraries on real sockets: they are served, or told why not, every time."""
 
-from __future__ import annotations
-
 import ssl
 from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager

@@ -1,7 +1,5 @@
 """Connections over TLS that break at any point, in any way, leak nothing."""
 
-from __future__ import annotations
-
 import gc
 import random
 from collections import Counter

@@ -1,7 +1,5 @@
 """The checks of a peer inside the handshake, in both directions, and the reloading of files."""
 
-from __future__ import annotations
-
 import os
 import ssl
 import sys

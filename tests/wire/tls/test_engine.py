@@ -1,7 +1,5 @@
 """The TLS engine: a client and a server, joined in memory."""
 
-from __future__ import annotations
-
 import random
 import ssl
 from collections.abc import Callable

@@ -1,7 +1,5 @@
 """When the certificates that a port uses expire."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 from tests.wire.ca_files import DAY, PEM, Authority

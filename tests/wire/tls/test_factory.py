@@ -1,7 +1,5 @@
 """Which certificates a port or a client accepts, and the errors for the others."""
 
-from __future__ import annotations
-
 import datetime
 from dataclasses import replace
 from pathlib import Path

@@ -1,7 +1,5 @@
 """OpenSSL's own client, which can do what libraries hide: new keys, renegotiation, half an end."""
 
-from __future__ import annotations
-
 import subprocess
 from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager

@@ -1,7 +1,5 @@
 """Settings of TLS: files that change, versions, suites, and what cannot be used."""
 
-from __future__ import annotations
-
 import datetime
 import os
 import ssl

@@ -1,7 +1,5 @@
 """The TLS stream: Trio's contract, closing alerts of both sides, and use by two tasks at once."""
 
-from __future__ import annotations
-
 import random
 import socket
 from collections.abc import Awaitable, Callable

@@ -3,8 +3,6 @@
 Source: etcd etcdctl/ctlv3/command/completion_command.go (help texts; the scripts are trioetcd's).
 """
 
-from __future__ import annotations
-
 from trioetcd.cli.completion.scripts import SHELLS, script
 from trioetcd.cli.ctl.command import Command as CtlCommand
 from trioetcd.cli.ctl.command import Invocation as CtlInvocation

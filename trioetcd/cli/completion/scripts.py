@@ -3,8 +3,6 @@
 The scripts contain all words, so a shell does not start Python at a key press.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, replace
 from functools import partial

@@ -3,8 +3,6 @@
 Source: Go's strconv (ParseInt, ParseUint, NumError).
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Sequence
 from typing import TYPE_CHECKING

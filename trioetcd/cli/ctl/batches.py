@@ -4,8 +4,6 @@ No call reports a server's --max-txn-ops and --max-request-bytes.  So batches ar
 the defaults, and a batch that is rejected all the same is split.
 """
 
-from __future__ import annotations
-
 from collections.abc import Awaitable, Callable, Iterable, Iterator, Sequence
 from typing import TypeVar
 

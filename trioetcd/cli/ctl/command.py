@@ -1,7 +1,5 @@
 """The catalog of `trioetcd ctl`, and what its commands are called with."""
 
-from __future__ import annotations
-
 from collections.abc import Awaitable, Callable
 from dataclasses import dataclass
 from typing import TYPE_CHECKING

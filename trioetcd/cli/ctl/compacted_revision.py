@@ -12,8 +12,6 @@ Members compact separately, so one of them may have a deletion that another has 
 therefore covers both sides of the range, and the answer that is the least reassuring counts.
 """
 
-from __future__ import annotations
-
 import json
 from contextlib import suppress
 from enum import Enum, auto
@@ -80,7 +78,7 @@ async def _watch(session: Session, key: bytes, end: bytes, revision: int) -> Cha
     replay = Replay(session, ALL, ALL, revision, revision)
     try:
         sides = {is_in_range(event.key, key, end) async for event in replay.events()}
-    except (Compacted, PermissionDenied):
+    except Compacted, PermissionDenied:
         return Changed.UNKNOWN
     return _of(True in sides, False in sides)
 

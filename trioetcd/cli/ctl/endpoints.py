@@ -3,8 +3,6 @@
 Source: etcd etcdctl/ctlv3/command/global.go (endpointsFromFlagValue), client/pkg/srv/srv.go.
 """
 
-from __future__ import annotations
-
 from collections.abc import Awaitable, Callable, Sequence
 from contextlib import suppress
 from functools import partial

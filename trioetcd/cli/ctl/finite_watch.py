@@ -1,7 +1,5 @@
 """A watch for a command that has to end."""
 
-from __future__ import annotations
-
 from trioetcd.cli.ctl.session import error_text
 from trioetcd.cli.errors import CommandFailed
 from trioetcd.client.transport.credentials import TokenRefusals

@@ -14,8 +14,6 @@ select a cluster are ignored with `--profile`, and rejected together with ETCDCT
 since it would not be clear which of them is meant.
 """
 
-from __future__ import annotations
-
 import difflib
 import os.path
 import re

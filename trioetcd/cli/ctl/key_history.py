@@ -1,7 +1,5 @@
 """Reads the versions of one key, without transferring any other key."""
 
-from __future__ import annotations
-
 from collections import deque
 from collections.abc import AsyncIterator, Awaitable, Callable
 from contextlib import aclosing

@@ -3,8 +3,6 @@
 Source: etcd etcdctl/ctlv3/command/check.go, pkg/report/report.go.
 """
 
-from __future__ import annotations
-
 import math
 from collections import Counter
 from collections.abc import Awaitable, Callable

@@ -6,8 +6,6 @@ the user has set applies to the call itself.  `watchdog.py` notices a member tha
 and does no work.
 """
 
-from __future__ import annotations
-
 from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager, nullcontext, suppress
 from enum import Enum, auto

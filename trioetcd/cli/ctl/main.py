@@ -1,7 +1,5 @@
 """`trioetcd ctl COMMAND`: finds the command, runs it and returns its exit status."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from contextlib import AsyncExitStack
 

@@ -1,7 +1,5 @@
 """Reads a member's HTTP endpoints, at the port and with the certificates that gRPC uses."""
 
-from __future__ import annotations
-
 import json
 from contextlib import suppress
 from dataclasses import dataclass

@@ -3,8 +3,6 @@
 Source: etcd 3.5.1 server/proxy/grpcproxy/watch_broadcasts.go (coalesce).
 """
 
-from __future__ import annotations
-
 from trioetcd.cli.ctl.finite_watch import FiniteWatch
 from trioetcd.wire.pb import etcdserverpb
 

@@ -4,8 +4,6 @@ etcd's API has no field for it, and etcdctl's output is read by scripts.  So `me
 remark on standard error, if that is a terminal.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Sequence
 
 from trioetcd.cli.ctl.member_http import fetch_page

@@ -1,7 +1,5 @@
 """Parses Prometheus' text format, and computes quantiles of histograms."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterator
 from dataclasses import dataclass, field

@@ -4,8 +4,6 @@ Commands pass reasons around as the texts that they print.  Code that depends on
 `cause_of(reason)`, and never at its words.
 """
 
-from __future__ import annotations
-
 from enum import Enum, auto
 from typing import Self
 

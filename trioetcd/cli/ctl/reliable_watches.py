@@ -7,8 +7,6 @@ ignores progress requests.  For what an earlier server has dropped, see `compact
 Source: etcd's pull requests 17566, 17612, 18474, 19249 and 19251.
 """
 
-from __future__ import annotations
-
 import json
 from contextlib import suppress
 from enum import IntEnum, auto

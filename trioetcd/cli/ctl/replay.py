@@ -9,8 +9,6 @@ size of a message is evidence.  A replay therefore ends in one of two ways:
   The time for those reads grows with the number of keys times the revisions since that change.
 """
 
-from __future__ import annotations
-
 from collections.abc import AsyncGenerator, Sequence
 from contextlib import AsyncExitStack, aclosing
 from dataclasses import dataclass

@@ -3,8 +3,6 @@
 Only members of trioetcd know times, since their last start.
 """
 
-from __future__ import annotations
-
 import json
 import time
 from collections.abc import AsyncIterator

@@ -3,8 +3,6 @@
 Source: etcd etcdctl/ctlv3/command/global.go.
 """
 
-from __future__ import annotations
-
 import os
 import re
 from collections.abc import AsyncIterator, Callable, Iterator, Sequence

@@ -5,8 +5,6 @@ trioetcd reports in its metrics for how long a disk has been stalled.  etcd does
 count as stalled while they have a leader and yet apply no log entry.
 """
 
-from __future__ import annotations
-
 from collections.abc import AsyncIterator, Sequence
 from contextlib import asynccontextmanager, suppress
 from math import inf

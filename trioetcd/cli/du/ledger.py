@@ -5,8 +5,6 @@ sums of each key are kept in a temporary SQLite database, which spills to TMPDIR
 few megabytes.  It has the names of the keys, but no values.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Iterator
 from contextlib import closing, contextmanager
 from itertools import islice

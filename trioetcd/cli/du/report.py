@@ -1,7 +1,5 @@
 """The flags of `du`, and its result as text and as JSON."""
 
-from __future__ import annotations
-
 import os
 from base64 import b64encode
 from dataclasses import dataclass

@@ -4,8 +4,6 @@ Paragraphs are wrapped, links become commands, and each row of a table becomes a
 most tables are wider than a terminal.  Code stays as it is, so that it can be pasted.
 """
 
-from __future__ import annotations
-
 import posixpath
 import re
 import textwrap

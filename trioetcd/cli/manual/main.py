@@ -1,7 +1,5 @@
 """The command's arguments, and the list of pages."""
 
-from __future__ import annotations
-
 import os
 import re
 import sys

@@ -1,7 +1,5 @@
 """Shows a text through the user's pager."""
 
-from __future__ import annotations
-
 import os
 import shutil
 import signal

@@ -1,7 +1,5 @@
 """The pages of the installed manual, with their names and sections."""
 
-from __future__ import annotations
-
 import posixpath
 import re
 from collections.abc import Iterator

@@ -9,8 +9,6 @@ A section comes before all others if it explains a message that the query contai
 error however much of a log line is pasted around it.
 """
 
-from __future__ import annotations
-
 import math
 import re
 from collections import Counter

@@ -4,8 +4,6 @@ People ask in their own words.  So a *term* is the stem of a word, words that sa
 subject are left out, and a word of a question also stands for the manual's words for that thing.
 """
 
-from __future__ import annotations
-
 import re
 from functools import cache
 

@@ -3,8 +3,6 @@
 Source: etcd server/etcdmain/gateway.go.
 """
 
-from __future__ import annotations
-
 import signal
 import sys
 from collections.abc import Sequence

@@ -1,7 +1,5 @@
 """`trioetcd grpc-proxy start`: turns the flags into a proxy, and runs it until a signal."""
 
-from __future__ import annotations
-
 import datetime
 import os
 import platform

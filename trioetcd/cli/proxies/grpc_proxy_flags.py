@@ -3,8 +3,6 @@
 Source: etcd server/etcdmain/grpc_proxy.go.
 """
 
-from __future__ import annotations
-
 from trioetcd.cli.errors import CommandFailed
 from trioetcd.cli.pflag import Flag, Parsed
 from trioetcd.wire.http2.limits import MAX_STREAMS

@@ -3,8 +3,6 @@
 Source: etcd server/etcdmain/util.go (discoverEndpoints).
 """
 
-from __future__ import annotations
-
 import sys
 from collections.abc import Awaitable, Callable, Sequence
 

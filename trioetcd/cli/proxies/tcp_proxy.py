@@ -3,8 +3,6 @@
 Source: etcd server/proxy/tcpproxy/userspace.go; RFC 2782 (priorities and weights).
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Sequence
 from contextlib import suppress
 from dataclasses import dataclass

@@ -3,8 +3,6 @@
 Source: etcd server/etcdmain/etcd.go, server/embed/etcd.go, pkg/osutil/interrupt_unix.go.
 """
 
-from __future__ import annotations
-
 import os
 import random
 import signal

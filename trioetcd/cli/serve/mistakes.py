@@ -1,7 +1,5 @@
 """Reports mistakes in the settings of `serve`, with what to type instead."""
 
-from __future__ import annotations
-
 import re
 import sys
 from collections.abc import Sequence

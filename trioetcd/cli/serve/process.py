@@ -1,7 +1,5 @@
 """What a member's process needs from the operating system: systemd's socket, and a clock."""
 
-from __future__ import annotations
-
 import os
 import socket
 import time

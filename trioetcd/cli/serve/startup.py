@@ -3,8 +3,6 @@
 Source: etcd server/embed/etcd.go (print), server/etcdmain/etcd.go (identifyDataDirOrDie).
 """
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from pathlib import Path
 from platform import python_implementation, python_version

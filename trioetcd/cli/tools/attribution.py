@@ -4,8 +4,6 @@ Each member remembers what it has applied since its startup, so all endpoints ar
 nothing is unknown.  Whatever stays unknown has a reason.
 """
 
-from __future__ import annotations
-
 import json
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, replace

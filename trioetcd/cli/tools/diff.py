@@ -1,7 +1,5 @@
 """diff: show the keys that differ between two revisions."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from contextlib import suppress
 

@@ -1,7 +1,5 @@
 """history: show the versions of a key, and who made them when."""
 
-from __future__ import annotations
-
 import math
 from collections.abc import Iterator
 from dataclasses import replace

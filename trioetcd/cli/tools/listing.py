@@ -3,8 +3,6 @@
 A file or a pipe gets all keys of a plan, and a terminal the first ones.
 """
 
-from __future__ import annotations
-
 from collections import Counter, defaultdict
 from collections.abc import Callable, Iterable
 from enum import StrEnum

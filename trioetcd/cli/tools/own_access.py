@@ -1,7 +1,5 @@
 """What the user of a session may do.  etcd tells every user the permissions of their own roles."""
 
-from __future__ import annotations
-
 from contextlib import suppress
 from typing import TYPE_CHECKING
 

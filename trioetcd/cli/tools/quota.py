@@ -1,7 +1,5 @@
 """quota set, list, remove: limit the keys and bytes under a prefix."""
 
-from __future__ import annotations
-
 from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager
 from dataclasses import asdict, replace

@@ -4,8 +4,6 @@ Servers check permissions and alarms for all operations of a transaction, whiche
 So a trial has the writes under a condition that never holds, and changes no key.
 """
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 
 from trioetcd.cli.ctl.session import Session

@@ -4,8 +4,6 @@ As for `--at` (see `archived_times`), the destination's stamps correct a leader,
 those of a copy, or this machine agrees with the leader.  Only a listing is needed, and no key.
 """
 
-from __future__ import annotations
-
 import math
 import time
 from itertools import pairwise

@@ -1,7 +1,5 @@
 """The histories of a backup archive: which one a command may use, and what each one promises."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from contextlib import suppress
 from itertools import pairwise

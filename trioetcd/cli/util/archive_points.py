@@ -8,8 +8,6 @@ so a point becomes a stretch, and the log index in it at which the replay stops 
 Messages name the cause when a point cannot be restored, and the nearest point that can.
 """
 
-from __future__ import annotations
-
 import time
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager

@@ -4,8 +4,6 @@ The archive is replayed from its first snapshot, because only the applier can te
 changed a key: a transaction's comparison may fail, and a request may be refused.
 """
 
-from __future__ import annotations
-
 import time
 from collections.abc import Callable
 from functools import partial

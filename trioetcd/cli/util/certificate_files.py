@@ -3,8 +3,6 @@
 Pure: callers pass the contents and the time.
 """
 
-from __future__ import annotations
-
 import datetime
 from collections.abc import Iterator, Mapping
 

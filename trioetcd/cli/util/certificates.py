@@ -4,8 +4,6 @@ Pure but for random keys and serial numbers: callers pass the time, and results 
 Source: RFC 5280; etcd's guide to certificates with cfssl, whose steps this replaces.
 """
 
-from __future__ import annotations
-
 import datetime
 import ipaddress
 import re

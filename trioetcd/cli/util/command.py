@@ -1,7 +1,5 @@
 """The catalog of `trioetcd util`, and what its commands are called with."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from dataclasses import dataclass
 

@@ -12,8 +12,6 @@ Source: etcd server/etcdserver/server.go (NewServer, restartNode, recoverSnapsho
 api/membership/store.go.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterable, Iterator, Sequence
 from contextlib import closing, contextmanager, suppress
 from dataclasses import dataclass

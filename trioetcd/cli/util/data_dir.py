@@ -1,7 +1,5 @@
 """Opens the files of a stopped member: its data directory, or a copy of its database."""
 
-from __future__ import annotations
-
 import os
 import shutil
 import sys
@@ -198,7 +196,7 @@ def _is_lmdb(file: Path) -> bool:
     try:
         with closing(RealDisk().open(str(file))) as source:
             return source.read(MAGIC_OFFSET, 4) == MAGIC.to_bytes(4, "little")
-    except (FileNotFoundError, NotADirectoryError, IsADirectoryError, PermissionError):
+    except FileNotFoundError, NotADirectoryError, IsADirectoryError, PermissionError:
         return False
 
 

@@ -5,8 +5,6 @@ is renamed to `D.etcd` or `D.trioetcd`, and `D.moving` to `D`.  So if `D` was se
 is complete, and an interrupted run is finished by renaming it; if `D` exists, it is in use.
 """
 
-from __future__ import annotations
-
 import os.path
 import re
 from dataclasses import dataclass

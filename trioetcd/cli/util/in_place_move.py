@@ -3,8 +3,6 @@
 The new files are written next to the old ones, and replace them last; see `directory_swap.py`.
 """
 
-from __future__ import annotations
-
 import os.path
 import sys
 from collections.abc import Callable, Iterator

@@ -1,7 +1,5 @@
 """Lets a command remove its temporary files before SIGINT or SIGTERM ends it."""
 
-from __future__ import annotations
-
 import signal
 from collections.abc import Iterator
 from contextlib import contextmanager, suppress

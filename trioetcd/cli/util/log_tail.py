@@ -9,8 +9,6 @@ Changes of the membership are skipped, committed or not, because a new cluster h
 Source: Raft thesis §3.6.1.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Iterator
 from contextlib import closing, contextmanager
 from dataclasses import dataclass

@@ -4,8 +4,6 @@ Commands, flags and messages are etcdutl's where it has them.
 Source: etcd etcdutl/ctl.go.
 """
 
-from __future__ import annotations
-
 import sys
 from collections.abc import Sequence
 

@@ -1,7 +1,5 @@
 """Shows on a terminal how much of a large file has been read."""
 
-from __future__ import annotations
-
 import sys
 
 from trioetcd.actors.wal.disk import Disk, RealDisk, RealReader

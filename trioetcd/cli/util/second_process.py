@@ -1,7 +1,5 @@
 """Runs a check in a second process, so that a command uses two cores."""
 
-from __future__ import annotations
-
 import multiprocessing
 import sys
 from collections.abc import Callable, Iterator

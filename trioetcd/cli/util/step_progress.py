@@ -1,7 +1,5 @@
 """Shows which step a command of `util` has reached.  Unlike `cli/progress.py`, it needs no Trio."""
 
-from __future__ import annotations
-
 import sys
 from contextlib import suppress
 from math import inf

@@ -13,8 +13,6 @@ The replay starts from a base, the state before the log's first entry:
 Pure but for the disk that callers pass, which is only read.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterable, Iterator, Sequence
 from dataclasses import dataclass, field
 

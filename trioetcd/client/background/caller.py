@@ -3,8 +3,6 @@
 `JobCaller` is the only part of background work that differs between the three clients.
 """
 
-from __future__ import annotations
-
 import inspect
 from collections.abc import Awaitable, Callable
 from contextlib import suppress

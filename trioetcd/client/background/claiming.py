@@ -1,7 +1,5 @@
 """Waits for the claim of background work that claims one thing at a time: a run, or a term."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from contextlib import AbstractAsyncContextManager, AsyncExitStack
 from typing import TypeVar

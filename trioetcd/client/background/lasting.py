@@ -3,8 +3,6 @@
 They end after the client's jobs, which may use them, and before its connections close.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from contextlib import AbstractAsyncContextManager, suppress
 from contextvars import ContextVar

@@ -9,13 +9,11 @@ However a client closes, its work ends in this order:
 5. The client ends its lasting blocks (`lasting.py`), and closes its connections.
 """
 
-from __future__ import annotations
-
 from collections.abc import Awaitable, Callable, Collection, Iterator
 from contextlib import contextmanager, suppress
+from datetime import timedelta
 from functools import partial
 from math import inf
-from typing import TYPE_CHECKING
 
 import trio
 
@@ -26,9 +24,6 @@ from trioetcd.client.transport.lifetime import Lifetime
 from trioetcd.client.transport.nursery import IsolatingNursery
 from trioetcd.client.transport.tracing import is_background
 from trioetcd.wire.support.tasks import background_tasks
-
-if TYPE_CHECKING:
-    from datetime import timedelta
 
 DEFAULT_GRACE = 5  # seconds; Docker kills a process 10 s after SIGTERM
 PROMPT_SECONDS = 0.1  # for a function that was cut off to end, before the work prepares for an exit

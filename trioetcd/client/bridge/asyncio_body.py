@@ -3,8 +3,6 @@
 This module observes and acts.  `block_state.py` decides.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Callable, Iterable, Iterator
 from contextlib import contextmanager, suppress

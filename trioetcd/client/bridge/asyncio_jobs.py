@@ -1,7 +1,5 @@
 """Calls the functions of background work, such as queue workers, for the asyncio client."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import AsyncGenerator, Awaitable, Callable
 from contextlib import suppress

@@ -1,7 +1,5 @@
 """The asyncio client's side of `direct_reads.py`."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Awaitable, Callable
 from contextlib import suppress

@@ -28,8 +28,6 @@ last, so that the other thread never sees a finished body without its error.
 Pure: callers pass the time.  docs/guarantees.md has the contract.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 from enum import Enum, auto
 

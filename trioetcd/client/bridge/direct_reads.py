@@ -6,8 +6,6 @@ the member's thread.  The fast path makes one attempt.  Logins, retries, timeout
 a closed client are left to the general path, which is safe because a read may be repeated.
 """
 
-from __future__ import annotations
-
 from collections.abc import Awaitable, Callable
 from math import inf
 from typing import cast

@@ -4,8 +4,6 @@ A signal handler can run while its thread holds the token's lock.  If that handl
 client, it waits for Trio and for the jobs' threads, and they wait for the lock.
 """
 
-from __future__ import annotations
-
 import _socket
 import socket
 from collections import deque

@@ -6,8 +6,6 @@ thread has one Trio but may have many loops, one after the other: the running lo
 steps.
 """
 
-from __future__ import annotations
-
 import asyncio
 import sys
 from collections.abc import Awaitable, Callable

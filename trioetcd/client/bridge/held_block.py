@@ -1,7 +1,5 @@
 """Trio's side of a block: the task that owns the manager, and with it the renewal of the lease."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from contextlib import AbstractAsyncContextManager
 from math import inf

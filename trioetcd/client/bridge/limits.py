@@ -7,25 +7,21 @@ Limits belong to the caller's `contextvars` context.  Each thread and greenlet h
 and so has each request of a web framework that shares threads among its requests.
 """
 
-from __future__ import annotations
-
 import sys
 from abc import ABC, abstractmethod
 from collections.abc import Iterator
 from contextlib import contextmanager
 from contextvars import Context, ContextVar, copy_context
+from datetime import timedelta
 from math import inf, isnan
 from threading import current_thread
-from typing import TYPE_CHECKING, Protocol
+from typing import Protocol
 
 import trio
 
 from trioetcd.client.values import to_seconds
 from trioetcd.process import gevent_support
 from trioetcd.wire.support.portability.os_processes import steady_seconds
-
-if TYPE_CHECKING:
-    from datetime import timedelta
 
 
 class Cancellable(Protocol):

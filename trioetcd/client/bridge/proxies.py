@@ -6,8 +6,6 @@ returned as they are; other objects get proxies.  `proxy_decorators.py` identifi
 whose arguments need special treatment.
 """
 
-from __future__ import annotations
-
 import inspect
 from collections.abc import Callable, Iterator
 from functools import cached_property
@@ -105,8 +103,8 @@ class Mapped:
     def __iter__(self) -> Iterator[KeyValue]:
         return iter(self._target)
 
-    def __contains__(self, key: Data) -> bool:
+    def __contains__(self, key: "Data") -> bool:
         return key in self._target
 
-    def __getitem__(self, key: Data) -> KeyValue:
+    def __getitem__(self, key: "Data") -> "KeyValue":
         return self._target[key]

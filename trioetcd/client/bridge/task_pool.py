@@ -5,8 +5,6 @@ both after a call that has returned, and takes the next call.  Each call still h
 `contextvars`.  A task whose call was cancelled or has raised an exception exits.
 """
 
-from __future__ import annotations
-
 from collections.abc import Awaitable, Callable
 from contextvars import Context
 from math import inf

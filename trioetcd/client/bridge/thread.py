@@ -1,7 +1,5 @@
 """Trio on a thread of its own, for code that blocks."""
 
-from __future__ import annotations
-
 import atexit
 import threading
 import weakref

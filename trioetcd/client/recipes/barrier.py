@@ -10,13 +10,11 @@ The keys are those of etcd's recipes, so programs in other languages can take pa
 Source: etcd client/v3/experimental/recipes/barrier.go, double_barrier.go.
 """
 
-from __future__ import annotations
-
 from collections.abc import AsyncIterator
 from contextlib import AbstractAsyncContextManager, asynccontextmanager
+from datetime import timedelta
 from functools import partial
 from math import inf
-from typing import TYPE_CHECKING
 
 import trio
 
@@ -43,9 +41,6 @@ from trioetcd.client.transport.calls import retry_forever
 from trioetcd.client.txn import Operation, Txn, delete, get, get_prefix, key, keys, put
 from trioetcd.client.values import AnyLease, Data, KeyValue, Listing, prefix_range, to_bytes
 from trioetcd.wire.errors import Compacted, NoAnswer
-
-if TYPE_CHECKING:
-    from datetime import timedelta
 
 DEFAULT_TTL = 30  # seconds after which the key of a crashed program expires
 LISTED_WAITERS = 16  # that an arrival reads; only the last arrivals need all of them

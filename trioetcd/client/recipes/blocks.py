@@ -3,8 +3,6 @@
 Without its `with`, a lock, term or presence does nothing, and the code after it runs unprotected.
 """
 
-from __future__ import annotations
-
 import weakref
 from collections.abc import Awaitable, Callable
 from contextlib import AbstractAsyncContextManager, suppress

@@ -9,16 +9,15 @@ again and reports the differences.  A slow reader of `changes` gets only the las
 key, so a reader makes the cache keep at most one change for each key.
 """
 
-from __future__ import annotations
-
 import weakref
 from collections import OrderedDict, deque
 from collections.abc import AsyncIterator, Awaitable, Callable, Iterator
 from contextlib import aclosing, asynccontextmanager
 from dataclasses import dataclass
+from datetime import timedelta
 from functools import partial
 from operator import attrgetter
-from typing import TYPE_CHECKING, Self, TypeVar, overload
+from typing import Self, TypeVar, overload
 
 import trio
 
@@ -39,9 +38,6 @@ from trioetcd.client.watch import Batch
 from trioetcd.wire.errors import EtcdError, PermissionDenied
 from trioetcd.wire.grpc.client.errors import ChannelClosed
 from trioetcd.wire.support.tasks import background_tasks
-
-if TYPE_CHECKING:
-    from datetime import timedelta
 
 # Seconds without events before `wait_revision` polls the store's revision; doubled each time.
 FIRST_POLL, MAX_POLL = 0.1, 10.0

@@ -5,8 +5,6 @@ have been restored or founded again, with the same ids.  The listing follows the
 the stream, so a store that is replaced at any later moment breaks that stream.
 """
 
-from __future__ import annotations
-
 from itertools import repeat
 from weakref import WeakSet
 

@@ -3,8 +3,6 @@
 The exception is the program's object, and even reading its attributes can raise.
 """
 
-from __future__ import annotations
-
 import sys
 from collections.abc import Iterator
 from contextlib import suppress

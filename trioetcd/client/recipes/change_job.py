@@ -1,19 +1,14 @@
 """Calls a function in the background for the changes of a cache or of settings."""
 
-from __future__ import annotations
-
 from collections.abc import AsyncIterator, Callable
+from datetime import timedelta
 from functools import partial
-from typing import TYPE_CHECKING
 
 from trioetcd.client.background.caller import JobCaller, JobFunction
 from trioetcd.client.background.work import BackgroundJob, CutOff, Work
 from trioetcd.client.base import BaseClient
 from trioetcd.client.errors import log, shown
 from trioetcd.client.recipes.causes import log_failure
-
-if TYPE_CHECKING:
-    from datetime import timedelta
 
 
 def start_change_job(

@@ -1,7 +1,5 @@
 """The wall clock and the durations that schedules and queues use."""
 
-from __future__ import annotations
-
 import time
 
 import trio

@@ -1,7 +1,5 @@
 """The requests with which one contender joins a line, waits and leaves.  See `line.py`."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Sequence
 from contextlib import suppress
 from functools import partial

@@ -1,11 +1,9 @@
 """The option `wait` of the recipes that a program opens at its startup, perhaps in an outage."""
 
-from __future__ import annotations
-
 from collections.abc import Awaitable, Callable
+from datetime import timedelta
 from itertools import count
 from math import inf
-from typing import TYPE_CHECKING
 
 import trio
 
@@ -13,9 +11,6 @@ from trioetcd.client.durations import duration_seconds
 from trioetcd.client.errors import log
 from trioetcd.client.transport.endpoints import Endpoints
 from trioetcd.wire.errors import EtcdError, Status, Unanswered
-
-if TYPE_CHECKING:
-    from datetime import timedelta
 
 
 def wait_seconds(wait: float | timedelta) -> float:

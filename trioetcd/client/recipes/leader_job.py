@@ -3,12 +3,10 @@
 The terms are those of `Client.terms`, so the election is shared with every other kind of candidate.
 """
 
-from __future__ import annotations
-
 from contextlib import AsyncExitStack
 from dataclasses import replace
+from datetime import timedelta
 from itertools import chain, repeat
-from typing import TYPE_CHECKING
 
 import trio
 
@@ -21,9 +19,6 @@ from trioetcd.client.recipes.causes import log_failure
 from trioetcd.client.recipes.lock import Terms
 from trioetcd.client.values import to_bytes
 from trioetcd.wire.support.tasks import background_tasks
-
-if TYPE_CHECKING:
-    from datetime import timedelta
 
 PAUSE_SECONDS = 1.0  # between terms, so that a function that ends at once does not flood the store
 # A function that outlasts its leadership is reported after the first pause, which then grows.
@@ -62,7 +57,7 @@ class _Candidate:
             while not self._work.is_stopping:
                 try:
                     await self._serve_term(nursery)
-                except (Stopped, CutOff):
+                except Stopped, CutOff:
                     return
                 except Exception:
                     log_failure(log, "%s has failed", self._work.name)

@@ -1,7 +1,5 @@
 """Creates the keys that stand for a holder under its lease, and waits for their deletion."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Sequence
 from contextlib import contextmanager
 

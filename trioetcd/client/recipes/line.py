@@ -28,8 +28,6 @@ Pure: `contender.py` makes the requests.
 Source: etcd client/v3/concurrency/mutex.go, client/v3/experimental/recipes/rwmutex.go.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterable, Iterator, Sequence
 from typing import Literal, NamedTuple

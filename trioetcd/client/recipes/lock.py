@@ -5,8 +5,6 @@ order are those of etcd's concurrency package, so programs in other languages ca
 Source: etcd client/v3/concurrency/mutex.go, election.go, key.go (waitDeletes).
 """
 
-from __future__ import annotations
-
 import warnings
 from collections.abc import AsyncIterator, Callable, Iterator
 from contextlib import (
@@ -19,9 +17,10 @@ from contextlib import (
 )
 from contextvars import ContextVar
 from dataclasses import dataclass, field
+from datetime import timedelta
 from functools import partial
 from math import inf
-from typing import TYPE_CHECKING, Self
+from typing import Self
 
 import trio
 
@@ -44,9 +43,6 @@ from trioetcd.client.values import Data, KeyValue, Value, prefix_range, to_bytes
 from trioetcd.client.watch import Watch, WatchRange
 from trioetcd.wire.errors import ElectionNotLeader, LeaseNotFound, NoAnswer
 from trioetcd.wire.grpc.client.errors import Unavailable
-
-if TYPE_CHECKING:
-    from datetime import timedelta
 
 DEFAULT_TTL = 60  # seconds, etcd's for a session
 ANSWER_SECONDS = 5.0  # for the server's answer, after the time in `wait`
@@ -370,7 +366,7 @@ class Terms:
             try:
                 term = self._locks.hold(self._name, self._value, self._ttl, on_answer=self._begin)
                 return await stack.enter_async_context(term)
-            except (LeaseLost, NoAnswer):
+            except LeaseLost, NoAnswer:
                 if not self._has_begun:
                     raise
                 self._failures += 1

@@ -12,8 +12,6 @@ The client gives a lease up when it cannot renew it, but a cluster that was down
 lease, and the key.  So the key first moves to a new lease, and only then is the old one revoked.
 """
 
-from __future__ import annotations
-
 import warnings
 from collections.abc import AsyncIterator, Container
 from contextlib import asynccontextmanager

@@ -19,8 +19,6 @@ If the keys are invalid, as with `config/port` set to "eighty", the previous obj
 if the caller gave one, and otherwise fails with InvalidSettings.
 """
 
-from __future__ import annotations
-
 from collections.abc import AsyncIterator, Callable
 from contextlib import AsyncExitStack, asynccontextmanager
 from datetime import timedelta

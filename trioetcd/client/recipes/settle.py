@@ -6,8 +6,6 @@ copy succeed.  Either the repetition is that copy, or it finds that the conditio
 false, and then no copy that is still on its way can succeed.
 """
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from itertools import count
 from math import inf

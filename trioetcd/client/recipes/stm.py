@@ -14,13 +14,12 @@ compacted meanwhile.
 Source: etcd client/v3/concurrency/stm.go.
 """
 
-from __future__ import annotations
-
 import inspect
 import random
 from collections.abc import AsyncIterator, Awaitable, Callable
 from contextlib import AsyncExitStack, asynccontextmanager
-from typing import TYPE_CHECKING, Literal, TypeVar, get_args
+from datetime import timedelta
+from typing import Literal, TypeVar, get_args
 from weakref import WeakValueDictionary
 
 import trio
@@ -38,9 +37,6 @@ from trioetcd.client.values import (
     value_bytes,
 )
 from trioetcd.wire.errors import Compacted
-
-if TYPE_CHECKING:
-    from datetime import timedelta
 
 Isolation = Literal["serializable-snapshot", "serializable", "repeatable-reads", "read-committed"]
 """The isolation level of `Client.stm` decides when its function has to run again.

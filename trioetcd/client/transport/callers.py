@@ -4,8 +4,6 @@ For the blocking client that is not Trio's thread.  The code may depend on its t
 QuerySet does on its transaction, and it may be slow, which on Trio's thread would delay renewals.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from contextvars import ContextVar
 from typing import Any, Protocol, TypeVar, TypeVarTuple

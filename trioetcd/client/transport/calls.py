@@ -1,7 +1,5 @@
 """Base classes for unary and streaming calls, and the retry loop of long operations."""
 
-from __future__ import annotations
-
 from collections.abc import Awaitable, Callable
 from contextlib import suppress
 from itertools import count
@@ -33,7 +31,7 @@ class Calls:
         self._endpoints = endpoints
 
     async def call(
-        self, path: str, request: Message, kind: Kind[A], *, is_write: bool = False
+        self, path: str, request: "Message", kind: Kind[A], *, is_write: bool = False
     ) -> A:
         """Call any gRPC method by its path, such as "/etcdserverpb.KV/Range".
 
@@ -42,7 +40,7 @@ class Calls:
         """
         return await call(self._endpoints, path, request, kind, is_write=is_write)
 
-    async def answers(self, path: str, request: Message, kind: Kind[A]) -> list[A]:
+    async def answers(self, path: str, request: "Message", kind: Kind[A]) -> list[A]:
         """Call a streaming gRPC method by its path, and return all its responses as a list."""
         encoded = with_prefix(self._endpoints.prefix, path, request.SerializeToString())
 
@@ -67,7 +65,7 @@ class ClientPart:
 
 
 async def call(
-    endpoints: Endpoints, path: str, request: Message, kind: Kind[A], *, is_write: bool = False
+    endpoints: Endpoints, path: str, request: "Message", kind: Kind[A], *, is_write: bool = False
 ) -> A:
     """`Calls.call` with explicit endpoints."""
     call_kind = WRITE if is_write else LOCAL

@@ -1,7 +1,5 @@
 """What the client needs of the way to one server: a `Channel`, or a `LocalChannel`."""
 
-from __future__ import annotations
-
 from collections.abc import Awaitable
 from typing import Protocol
 

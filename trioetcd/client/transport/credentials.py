@@ -7,8 +7,6 @@ until it has applied the login, and the token of a further login would be just a
 Source: etcd client/v3/client.go (getToken), retry_interceptor.go (shouldRefreshToken).
 """
 
-from __future__ import annotations
-
 import inspect
 from collections.abc import Awaitable, Callable
 from enum import Enum, auto

@@ -11,8 +11,6 @@ A member can keep its connection open and yet complete no call, for example if i
 The endpoint's owner reads `health` to decide where new calls go, and does all retrying.
 """
 
-from __future__ import annotations
-
 from collections.abc import Awaitable, Callable, Iterable
 from contextlib import suppress
 from typing import Generic, Protocol, TypeVar

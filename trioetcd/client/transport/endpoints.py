@@ -4,8 +4,6 @@ Reads are repeated at another server; writes only if no server can have seen the
 Source: etcd client/v3/retry_interceptor.go, retry.go.
 """
 
-from __future__ import annotations
-
 import random
 from collections import deque
 from collections.abc import Awaitable, Callable, Iterator, Sequence

@@ -27,8 +27,6 @@ an interrupted call fails as if its connection had broken, and `classify` decide
 Pure: callers pass the time.  `prober.py` sends the probes, and `endpoint.py` applies the remedies.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 from enum import Enum, IntEnum, auto
 from math import inf

@@ -1,7 +1,5 @@
 """Whether a client still works: not after it was closed, and not in a forked child."""
 
-from __future__ import annotations
-
 from trioetcd.process import forks
 
 FORKED = "this client belongs to the parent process: open another one in the child process"

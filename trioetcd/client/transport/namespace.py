@@ -3,8 +3,6 @@
 Source: etcd client/v3/namespace.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from typing import TYPE_CHECKING
 

@@ -5,8 +5,6 @@ such as a `password` function.  Each task serves one lease, job or endpoint, and
 there.  None needs a restart, because the next call starts the tasks that it needs.
 """
 
-from __future__ import annotations
-
 from collections.abc import Awaitable, Callable, Iterator
 from contextlib import contextmanager
 from contextvars import ContextVar

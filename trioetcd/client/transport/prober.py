@@ -5,8 +5,6 @@ A *probe* is a linearizable read, to which a member can respond only if it reach
 may become due, so an idle client has none.
 """
 
-from __future__ import annotations
-
 from collections.abc import Awaitable, Callable
 from contextlib import suppress
 from math import inf

@@ -14,8 +14,6 @@ in trouble always gets the plain probe.
 Pure.  Source: etcd server/auth/store.go (AuthInfoFromCtx, isOpPermitted).
 """
 
-from __future__ import annotations
-
 from typing import NamedTuple
 
 from trioetcd.wire.errors import AuthOldRevision, EtcdError, InvalidAuthToken, PermissionDenied

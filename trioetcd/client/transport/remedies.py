@@ -1,7 +1,5 @@
 """Ends the calls at an endpoint that does not serve, and tests whether a new connection does."""
 
-from __future__ import annotations
-
 import trio
 
 from trioetcd.client.transport.health import (

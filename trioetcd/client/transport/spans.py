@@ -6,8 +6,6 @@ Of an exception, only the class is recorded, because its message may contain key
 Source: OpenTelemetry semantic conventions (gRPC, database and messaging spans); W3C Trace Context.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from contextlib import contextmanager, nullcontext
 from functools import partial

@@ -3,8 +3,6 @@
 The hooks do nothing here.  `spans.py` implements them, and is imported only if tracing is on.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from contextlib import AbstractContextManager, nullcontext
 from contextvars import ContextVar

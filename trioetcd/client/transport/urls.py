@@ -3,8 +3,6 @@
 Error messages do not show passwords.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Callable, Sequence
 from typing import NamedTuple, cast

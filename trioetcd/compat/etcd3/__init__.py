@@ -9,8 +9,6 @@ Modules, classes and parameters have python-etcd3's names, because programs use 
 `trioetcd manual compat` lists the differences.
 """
 
-from __future__ import annotations
-
 import sys
 import warnings
 from types import ModuleType

@@ -1,7 +1,5 @@
 """python-etcd3's client classes.  Each method builds a request, and shapes the response."""
 
-from __future__ import annotations
-
 import os
 from collections.abc import Callable, Iterable, Iterator, Sequence
 from contextlib import ExitStack

@@ -6,8 +6,6 @@ own, which starts with its first call.  Watches use a client of all endpoints, a
 any of them.
 """
 
-from __future__ import annotations
-
 import random
 import time
 from collections.abc import Callable, Iterable, Iterator

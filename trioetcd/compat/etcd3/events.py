@@ -1,7 +1,5 @@
 """The events of watches."""
 
-from __future__ import annotations
-
 from dataclasses import dataclass
 from typing import Any
 

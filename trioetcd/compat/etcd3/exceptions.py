@@ -1,7 +1,5 @@
 """python-etcd3's exceptions, and the replacement for the errors that it passes on from grpcio."""
 
-from __future__ import annotations
-
 import sys
 from enum import Enum
 from functools import cache

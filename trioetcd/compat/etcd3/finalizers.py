@@ -9,8 +9,6 @@ The delay is limited, because the server may hang, or the interrupted code may h
 call needs, such as that of an import.
 """
 
-from __future__ import annotations
-
 from collections.abc import Awaitable, Callable, Hashable
 from functools import partial
 from math import inf

@@ -3,8 +3,6 @@
 Source: grpc include/grpc/impl/channel_arg_names.h.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Mapping
 from dataclasses import replace
 from math import inf

@@ -1,7 +1,5 @@
 """The lease objects that `Etcd3Client.lease` returns."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Sequence
 from typing import TYPE_CHECKING, Protocol, cast
 
@@ -25,7 +23,7 @@ class Lease:
         self.ttl = ttl
         self.etcd_client = cast(LeaseClient, etcd_client)
 
-    def refresh(self) -> list[LeaseKeepAliveResponse]:
+    def refresh(self) -> "list[LeaseKeepAliveResponse]":
         """Restart the TTL.  The list has one response, whose `TTL` is 0 if the lease is gone."""
         return [*self.etcd_client.refresh_lease(self.id)]
 

@@ -4,8 +4,6 @@ The holder is the client that creates `/locks/NAME`, with a lease and a value of
 Waiters watch the key, and all of them try again when it is deleted.
 """
 
-from __future__ import annotations
-
 import os
 import threading
 from collections.abc import Callable, Iterable, Iterator
@@ -100,7 +98,7 @@ class Lock:
         is_ours = Value(self.key) == self.uuid
         return self.etcd_client.transaction([is_ours], [Delete(self.key)], [])[0]
 
-    def refresh(self) -> list[LeaseKeepAliveResponse]:
+    def refresh(self) -> "list[LeaseKeepAliveResponse]":
         """Restart the TTL; see `Lease.refresh`.  Raises ValueError if it was not acquired."""
         if self.lease is None:
             raise ValueError(f"the lock {self.name!r} has no lease: acquire it first")

@@ -1,7 +1,5 @@
 """The member objects that `Etcd3Client.members` yields, and their alarms."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Sequence
 from dataclasses import dataclass
 from typing import Protocol, cast

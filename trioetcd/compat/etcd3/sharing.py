@@ -4,8 +4,6 @@ Programs for python-etcd3 create clients freely and seldom close them, because g
 share their resources in this way.  Each client still has its own login, and can be closed alone.
 """
 
-from __future__ import annotations
-
 import os
 import random
 import weakref

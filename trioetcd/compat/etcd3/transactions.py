@@ -1,7 +1,5 @@
 """The comparisons and operations of transactions, and the requests that are made from them."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 from dataclasses import dataclass
 from typing import Any, ClassVar, Self, TypeAlias

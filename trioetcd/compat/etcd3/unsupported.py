@@ -1,7 +1,5 @@
 """Placeholders for the parts of python-etcd3 that are objects of grpcio."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from typing import Any, NoReturn
 

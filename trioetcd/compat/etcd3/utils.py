@@ -1,7 +1,5 @@
 """Conversions of keys, prefixes and leases."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Iterator
 from typing import Any
 

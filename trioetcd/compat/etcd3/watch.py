@@ -1,7 +1,5 @@
 """Watches: a thread for each reads a watch of the blocking client; one more runs the callbacks."""
 
-from __future__ import annotations
-
 import logging
 import queue  # not its classes, which gevent may replace after this import
 import threading

@@ -7,8 +7,6 @@ Only `backend`, `store` and `handler` need torch, whose interfaces they implemen
 module whichever backend a program uses, so it imports nothing until `etcd-v3` is chosen.
 """
 
-from __future__ import annotations
-
 from typing import TYPE_CHECKING
 
 if TYPE_CHECKING:

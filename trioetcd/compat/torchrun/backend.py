@@ -1,7 +1,5 @@
 """torch's `RendezvousBackend`: one value that the agents change by compare-and-swap."""
 
-from __future__ import annotations
-
 from torch.distributed.elastic.rendezvous.dynamic_rendezvous import RendezvousBackend
 
 from trioetcd.compat.torchrun.run import STATE, Run

@@ -1,7 +1,5 @@
 """Repeats requests through elections and outages, and explains errors in torchrun's terms."""
 
-from __future__ import annotations
-
 import logging
 import time
 from collections.abc import Callable

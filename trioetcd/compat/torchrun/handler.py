@@ -4,8 +4,6 @@ This is the only module that uses private names of torch.
 Source: torch 2.13, torch/distributed/elastic/rendezvous/dynamic_rendezvous.py.
 """
 
-from __future__ import annotations
-
 import os
 import pickle
 import sys

@@ -1,7 +1,5 @@
 """Keeps an agent's key and the keys of its run alive."""
 
-from __future__ import annotations
-
 import atexit
 import os
 import threading

@@ -19,8 +19,6 @@ transaction that creates a receipt, on the condition that the receipt is absent.
 of the transaction succeeds, and any later copy reads the receipt.
 """
 
-from __future__ import annotations
-
 import uuid
 from collections.abc import Callable
 from contextlib import suppress

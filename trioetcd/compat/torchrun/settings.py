@@ -1,7 +1,5 @@
 """Parses and validates `--rdzv-endpoint` and `--rdzv-conf`."""
 
-from __future__ import annotations
-
 import logging
 import re
 from collections.abc import Mapping

@@ -4,8 +4,6 @@ Source: torch/csrc/distributed/c10d/Store.hpp.  The results are those of `TCPSto
 derives `append`, `multi_get` and `multi_set` from the methods here.
 """
 
-from __future__ import annotations
-
 import math
 import time
 from collections.abc import Sequence

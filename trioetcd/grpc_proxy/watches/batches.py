@@ -1,7 +1,5 @@
 """Regroups a member's watch responses, and filters and encodes them for many watchers.  Pure."""
 
-from __future__ import annotations
-
 from bisect import bisect_left
 from collections.abc import Iterable, Sequence
 

@@ -1,7 +1,5 @@
 """A feed stream: one watch stream to the cluster, which carries feeds with the same credentials."""
 
-from __future__ import annotations
-
 from collections import deque
 from dataclasses import dataclass, field
 from functools import partial

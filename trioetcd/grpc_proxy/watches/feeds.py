@@ -4,8 +4,6 @@ A member checks a token when it creates a watch, which a direct client has to do
 failover.  So before a feed resumes, the credentials of all its clients are checked again.
 """
 
-from __future__ import annotations
-
 from functools import partial
 
 import trio

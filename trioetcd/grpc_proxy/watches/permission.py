@@ -1,7 +1,5 @@
 """Asks the cluster who a caller is, and whether it may create a watch.  The proxy has no roles."""
 
-from __future__ import annotations
-
 from contextlib import suppress
 from typing import NamedTuple
 

@@ -1,7 +1,5 @@
 """The clients' side of the Watch service: handles the requests of each stream in their order."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 
 import trio

@@ -11,8 +11,6 @@ watchers of a feed, because they have the same user.
 Pure: `Cluster` and `Sink` stand for the I/O.
 """
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from dataclasses import dataclass, field
 from typing import NamedTuple, Protocol

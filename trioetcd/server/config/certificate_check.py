@@ -4,8 +4,6 @@ With such certificates no cluster forms, and the cause shows only in other membe
 member starts anyway, because other members may trust other CAs; but it does not `--join`.
 """
 
-from __future__ import annotations
-
 import datetime
 from collections.abc import Iterator, Sequence
 

@@ -4,8 +4,6 @@ Source: etcd server/embed/config.go (Validate), server/embed/etcd.go, server/etc
 server/etcdserver/bootstrap.go, client/pkg/transport/listener.go.
 """
 
-from __future__ import annotations
-
 import ipaddress
 from collections.abc import Iterator, Mapping
 

@@ -4,8 +4,6 @@ Programs may rely on such values, so `NodeSettings` accepts them.  It refuses on
 Whether client certificates can be checked depends on `tls` too, so that is refused here.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from dataclasses import fields
 from itertools import chain

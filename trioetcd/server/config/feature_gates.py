@@ -3,8 +3,6 @@
 Source: etcd server/features/etcd_features.go, pkg/featuregate/feature_gate.go.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 
 from trioetcd.wire.go import BadValue, parse_bool

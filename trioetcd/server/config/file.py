@@ -7,8 +7,6 @@ would name another cluster.
 Source: etcd server/embed/config.go (configFromFile, configJSON).
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Collection, Iterable, Mapping
 from difflib import get_close_matches

@@ -3,8 +3,6 @@
 Go's own types are parsed in `wire/go.py`.  Source: etcd pkg/flags.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Callable
 from dataclasses import dataclass, field, fields, replace

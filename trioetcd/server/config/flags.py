@@ -8,8 +8,6 @@ are accepted without effect, with the reason in their meaning.
 Source: etcd server/etcdmain/config.go, help.go; server/embed/config.go.
 """
 
-from __future__ import annotations
-
 from trioetcd.actors.snapshot.actor import Retention
 from trioetcd.server.config.feature_gates import parse_gates
 from trioetcd.server.config.flag import (

@@ -3,8 +3,6 @@
 Source: etcd server/embed/config_logging.go.
 """
 
-from __future__ import annotations
-
 import json
 from dataclasses import dataclass
 

@@ -4,8 +4,6 @@ A field that is `set_by` a flag has the flag's default and description.  A comme
 field continues that description in the Python reference.
 """
 
-from __future__ import annotations
-
 import math
 from collections.abc import Iterable, Mapping
 from dataclasses import asdict, dataclass, field, fields

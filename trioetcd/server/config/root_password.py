@@ -3,8 +3,6 @@
 The password has no flag, which would show it in the process list, and no message contains it.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Mapping
 
 from trioetcd.server.config.flag import variable

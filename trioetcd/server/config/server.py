@@ -5,8 +5,6 @@ Times in seconds, sizes in bytes.  Pure: callers pass the environment and a way 
 Source: etcd server/embed/config.go, server/etcdmain/etcd.go.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass, replace
 from itertools import chain

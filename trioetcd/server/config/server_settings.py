@@ -1,7 +1,5 @@
 """The settings that `serve` has in addition to those of its member.  Times are in seconds."""
 
-from __future__ import annotations
-
 from dataclasses import dataclass
 from ipaddress import ip_address
 

@@ -5,8 +5,6 @@ one, a setting may be given as a flag or as a variable, not both.
 Source: Go's package flag; etcd server/etcdmain/config.go, pkg/flags.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Mapping, Sequence
 from copy import deepcopy
 from dataclasses import dataclass, field

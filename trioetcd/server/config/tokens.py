@@ -3,8 +3,6 @@
 Source: etcd server/auth/store.go (decomposeOpts, NewTokenProvider), options.go.
 """
 
-from __future__ import annotations
-
 from trioetcd.actors.auth.tokens import DEFAULT_TTL, BadTokenOptions, JWTSettings
 from trioetcd.server.config.node_settings import SimpleTokenSettings
 from trioetcd.wire.go import BadValue, read_duration

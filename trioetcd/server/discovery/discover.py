@@ -3,8 +3,6 @@
 The result is the same as if `--initial-cluster` had listed the members.
 """
 
-from __future__ import annotations
-
 import random
 from dataclasses import replace
 

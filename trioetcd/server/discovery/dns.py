@@ -4,8 +4,6 @@ Source: etcd server/embed/config.go (GetDNSClusterNames, PeerURLsMapAndToken),
 client/pkg/srv/srv.go.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping, Sequence
 
 from trioetcd.actors.cluster.initial_cluster import InitialCluster

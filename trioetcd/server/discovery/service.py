@@ -5,8 +5,6 @@ register later than that are not part of the cluster.
 Source: etcd server/etcdserver/api/v3discovery/discovery.go.
 """
 
-from __future__ import annotations
-
 import random
 from collections.abc import AsyncIterator, Awaitable, Callable, Sequence
 from contextlib import AsyncExitStack, asynccontextmanager

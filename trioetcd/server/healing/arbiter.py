@@ -8,8 +8,6 @@ Nothing else makes a running member abstain or exit on a peer's word.  etcd's me
 standing, and are accepted.
 """
 
-from __future__ import annotations
-
 from collections import deque
 from collections.abc import Callable, Mapping
 from dataclasses import replace

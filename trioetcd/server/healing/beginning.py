@@ -1,7 +1,5 @@
 """Reads from a member's files how its history began; see `actors/cluster/origin.py`."""
 
-from __future__ import annotations
-
 from contextlib import closing, suppress
 
 from google.protobuf.message import DecodeError

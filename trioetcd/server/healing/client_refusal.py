@@ -5,8 +5,6 @@ Waits on  nothing.
 Restarts  yes: its state outlives the task, which only lets rivals expire.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from typing import TYPE_CHECKING
 

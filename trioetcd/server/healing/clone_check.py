@@ -13,8 +13,6 @@ A copy can change its member list only if it has a quorum, so at first it is its
 voter.  Later, `member update` could hand out the original's address again.
 """
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from dataclasses import dataclass
 from typing import TYPE_CHECKING

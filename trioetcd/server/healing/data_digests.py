@@ -6,8 +6,6 @@ so they count as they are now.  Leases count only through their keys: a copy tha
 cannot renew its leases anyway.
 """
 
-from __future__ import annotations
-
 from collections.abc import Awaitable, Callable
 from itertools import chain
 from typing import TYPE_CHECKING

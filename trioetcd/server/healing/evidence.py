@@ -22,8 +22,6 @@ Neither a restart nor the other machine's silence ends a finding.  Only a later 
 Pure.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from dataclasses import dataclass, field
 from typing import Any, NamedTuple

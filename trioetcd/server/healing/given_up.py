@@ -1,7 +1,5 @@
 """Saves a database as an ordinary snapshot file, before a healing discards writes that it has."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from contextlib import closing, suppress
 from dataclasses import dataclass

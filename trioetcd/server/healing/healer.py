@@ -16,8 +16,6 @@ The other one of only two voters can never lead without the member, so it heals 
 docs/internals/recovery.md says why this loses nothing.
 """
 
-from __future__ import annotations
-
 import math
 from collections.abc import Awaitable, Callable, Iterator
 from typing import TYPE_CHECKING

@@ -4,8 +4,6 @@ It also has the member's `Evidence` about other machines.  The log and the other
 all of it, so a damaged file counts as a missing one.
 """
 
-from __future__ import annotations
-
 import json
 import os.path
 from collections.abc import Callable

@@ -1,7 +1,5 @@
 """Answers the questions that `judge` asks about a peer, from the log and from other members."""
 
-from __future__ import annotations
-
 import math
 from collections.abc import Awaitable, Callable, Sequence
 from contextlib import suppress

@@ -3,8 +3,6 @@
 Pure.  The member either stops with one of these texts, or shows it to clients while it waits.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 
 from trioetcd.actors.raft.types import NodeID

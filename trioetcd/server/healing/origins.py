@@ -5,8 +5,6 @@ Waits on  other members, for their origins; an executor, to save the origin.
 Restarts  yes: nothing in it is expected to fail.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from typing import TYPE_CHECKING
 

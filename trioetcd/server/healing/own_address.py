@@ -5,8 +5,6 @@ change it.  The advertised URLs therefore say at most where this process runs.  
 where the other members look for it.
 """
 
-from __future__ import annotations
-
 from typing import TYPE_CHECKING
 
 import trio

@@ -4,8 +4,6 @@
 its record expires soon after it stops.
 """
 
-from __future__ import annotations
-
 from typing import TYPE_CHECKING, NamedTuple
 
 import trio

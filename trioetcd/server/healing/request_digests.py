@@ -4,8 +4,6 @@ Voters that were set back to old disks use terms, indexes and ids again, so raft
 replica that has what they have lost.  Requests differ even then, since each has an id of its own.
 """
 
-from __future__ import annotations
-
 from contextlib import closing, suppress
 from functools import lru_cache, partial
 

@@ -4,8 +4,6 @@ The source is the leader, or else the other one of only two voters.  Without a s
 ends with what the member waits for, or stops the member if waiting cannot help.
 """
 
-from __future__ import annotations
-
 from enum import Enum, auto
 from typing import TYPE_CHECKING
 

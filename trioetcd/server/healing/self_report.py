@@ -1,7 +1,5 @@
 """Collects what a running member knows about itself, for its peers and for `judge`."""
 
-from __future__ import annotations
-
 from collections.abc import Awaitable, Callable
 from contextlib import suppress
 from typing import TYPE_CHECKING

@@ -10,8 +10,6 @@ There are three cases, which docs/internals/recovery.md shows to be safe:
   because it is in every quorum.
 """
 
-from __future__ import annotations
-
 from typing import TYPE_CHECKING, NamedTuple
 
 from trioetcd.actors.cluster.origin import Relation

@@ -1,7 +1,5 @@
 """What a member tells others about its log, before they exchange entries or votes."""
 
-from __future__ import annotations
-
 import json
 from collections.abc import Callable, Collection
 from functools import partial
@@ -82,7 +80,7 @@ class Standing(NamedTuple):
                 int(fields["data_digest"]),
                 bool(fields["is_twin"]),
             )
-        except (ValueError, KeyError, TypeError, OverflowError, RecursionError):
+        except ValueError, KeyError, TypeError, OverflowError, RecursionError:
             raise Refused(Status.INVALID_ARGUMENT, "not the standing of a member") from None
 
 

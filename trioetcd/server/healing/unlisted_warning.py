@@ -5,8 +5,6 @@ member that is starting, or short of CPU, can miss one such call.  So the warnin
 listed URLs have been silent for a while.
 """
 
-from __future__ import annotations
-
 from collections import deque
 from collections.abc import Mapping
 from typing import TYPE_CHECKING

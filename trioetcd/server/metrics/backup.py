@@ -1,7 +1,5 @@
 """Metrics of the continuous backup; a member without `--backup-to` has none."""
 
-from __future__ import annotations
-
 import math
 from collections.abc import Iterator
 from typing import TYPE_CHECKING

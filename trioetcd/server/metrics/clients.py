@@ -1,7 +1,5 @@
 """Metrics of the clients that are in trouble.  They name none: `/metrics` needs no login."""
 
-from __future__ import annotations
-
 from typing import TYPE_CHECKING
 
 import trio

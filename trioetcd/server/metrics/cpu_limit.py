@@ -5,8 +5,6 @@ milliseconds.  The limits of the groups above it apply too.  The files are in me
 Source: Linux Documentation/admin-guide/cgroup-v2.rst, and scheduler/sched-bwc.rst for version 1.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from contextlib import suppress
 from pathlib import Path

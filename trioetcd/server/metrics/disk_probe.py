@@ -5,8 +5,6 @@ A probe writes to a file without a name, so it changes nothing that `tar` or `rs
 Only scrapes start probes, and nothing in the member waits for one or acts on its result.
 """
 
-from __future__ import annotations
-
 import errno
 import math
 import threading

@@ -5,8 +5,6 @@ several of etcd's do not.
 Source: prometheus.io/docs/instrumenting/exposition_formats (version 0.0.4).
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Mapping, Sequence
 from functools import cache
 from itertools import accumulate

@@ -1,7 +1,5 @@
 """Metrics about the origin of a member's history, and about healing its log."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from typing import TYPE_CHECKING
 

@@ -3,8 +3,6 @@
 Source: etcd server/etcdserver/metrics.go, api/membership/metrics.go, api/etcdhttp/health.go.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from typing import TYPE_CHECKING, Protocol
 

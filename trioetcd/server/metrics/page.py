@@ -1,7 +1,5 @@
 """The /metrics endpoint, which collects all metrics of a member on each scrape."""
 
-from __future__ import annotations
-
 import zlib
 from collections.abc import Callable, Iterator
 from typing import TYPE_CHECKING

@@ -3,8 +3,6 @@
 Source: etcd server/etcdserver/api/rafthttp/metrics.go.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from typing import TYPE_CHECKING
 

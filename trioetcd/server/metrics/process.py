@@ -4,8 +4,6 @@ Read from /proc, which is not a disk: nothing here waits.  Source: client_golang
 prometheus/process_collector_procfsenabled.go.
 """
 
-from __future__ import annotations
-
 import mmap
 import os
 from collections.abc import Iterator

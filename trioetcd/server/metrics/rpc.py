@@ -3,8 +3,6 @@
 Source: go-grpc-prometheus server_metrics.go; etcd server/etcdserver/api/v3rpc/metrics.go.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from functools import cache
 

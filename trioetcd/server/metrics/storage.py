@@ -4,8 +4,6 @@ Source: etcd server/storage/backend/metrics.go, mvcc/metrics.go, wal/metrics.go,
 etcdserver/api/snap/metrics.go.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Mapping
 from typing import TYPE_CHECKING
 

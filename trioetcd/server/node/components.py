@@ -3,8 +3,6 @@
 `services.py` builds what clients and other members call on top of them, and `tree.py` runs both.
 """
 
-from __future__ import annotations
-
 import random
 from collections.abc import Callable
 from dataclasses import dataclass, replace

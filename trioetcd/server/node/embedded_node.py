@@ -3,8 +3,6 @@
 async with open_node() as node, node.client() as client: ...
 """
 
-from __future__ import annotations
-
 import logging
 from collections.abc import AsyncIterator, Sequence
 from contextlib import asynccontextmanager

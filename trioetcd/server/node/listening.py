@@ -1,7 +1,5 @@
 """Binds URLs, so that an address in use stops a startup before anything else has happened."""
 
-from __future__ import annotations
-
 from collections.abc import AsyncIterator, Sequence
 from contextlib import asynccontextmanager
 from dataclasses import dataclass

@@ -3,8 +3,6 @@
 This happens in the step that applies the change, or that installs a snapshot, and once at startup.
 """
 
-from __future__ import annotations
-
 import trio
 
 from trioetcd.actors.cluster.member import Member

@@ -3,8 +3,6 @@
 Source: etcd server/etcdserver/server.go (publishV3).
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from dataclasses import dataclass
 

@@ -13,8 +13,6 @@ that was told to require a login refuses clients instead.  It keeps voting, so t
 members go on serving, and one of them can take the commands that enable authentication.
 """
 
-from __future__ import annotations
-
 from base64 import b64encode
 from contextlib import suppress
 

@@ -1,7 +1,5 @@
 """A running member: serves, hands over its leadership, and leaves its cluster."""
 
-from __future__ import annotations
-
 from collections.abc import AsyncIterator
 from contextlib import (
     AbstractAsyncContextManager,

@@ -1,7 +1,5 @@
 """The disk, threads, clock and random numbers of the process in which a member runs."""
 
-from __future__ import annotations
-
 import random
 import time
 from collections.abc import AsyncIterator, Callable

@@ -1,7 +1,5 @@
 """Builds the services that clients and other members call, and the duties that use them."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from dataclasses import asdict
 from functools import partial

@@ -40,8 +40,6 @@ Each child is shown with its name in `trioetcd ctl actors`, its class and its jo
 top to bottom and stop bottom to top.
 """
 
-from __future__ import annotations
-
 import math
 from collections.abc import Awaitable, Callable
 from dataclasses import dataclass

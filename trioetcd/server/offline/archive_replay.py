@@ -5,8 +5,6 @@ real applier.  Memory holds the key index, as in a member, and a few megabytes o
 Everything blocks, and raises BackupError.
 """
 
-from __future__ import annotations
-
 import shutil
 from collections.abc import Callable, Iterator
 from contextlib import closing, contextmanager

@@ -7,8 +7,6 @@ and would keep the new cluster from writing.
 Source: etcd etcdutl/snapshot/v3_snapshot.go (Restore, saveWALAndSnap, modifyLatestRevision).
 """
 
-from __future__ import annotations
-
 import os.path
 from collections.abc import Callable, Iterable, Iterator
 from contextlib import AbstractContextManager, closing, contextmanager

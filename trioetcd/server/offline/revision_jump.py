@@ -5,8 +5,6 @@ therefore begins above all revisions of the old cluster, and above those of any 
 which may have served clients without leaving a trace.  Only the time can order such restores.
 """
 
-from __future__ import annotations
-
 BUMP = 1_000_000_000  # revisions: more than a cluster makes after the point that is restored
 CLOCK_START, REVISIONS_PER_SECOND = 1_767_225_600, 100_000  # 2026; below 10**14 for 30 years
 

@@ -5,8 +5,6 @@ entry; the log is whole from there on; and no other member can have later writes
 doubts say what may be wrong.  Everything blocks, and nothing in the data directory changes.
 """
 
-from __future__ import annotations
-
 import errno
 from bisect import bisect_left
 from collections import deque

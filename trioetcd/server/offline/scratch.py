@@ -1,7 +1,5 @@
 """A temporary directory for the files of a restore, whose failures say what is needed."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from contextlib import contextmanager
 from tempfile import TemporaryDirectory

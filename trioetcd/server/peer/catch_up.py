@@ -6,8 +6,6 @@ Raft needs no part in this: the entries are committed, and it resumes by itself 
 has acknowledged the beginning of the log in memory.
 """
 
-from __future__ import annotations
-
 from collections.abc import Generator, Iterator
 from contextlib import closing, suppress
 from enum import Enum, auto

@@ -3,8 +3,6 @@
 Source: etcd server/etcdserver/cluster_util.go (getClusterFromRemotePeers).
 """
 
-from __future__ import annotations
-
 import random
 from collections.abc import Sequence
 from contextlib import suppress

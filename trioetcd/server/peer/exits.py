@@ -14,8 +14,6 @@ etcd's members, and releases up to 0.11.0, name no source port, and are never re
 report, raft waits for its election timeout.  See `actors/raft/core/quick_election.py`.
 """
 
-from __future__ import annotations
-
 import errno
 from collections import defaultdict
 from collections.abc import Callable, Iterator

@@ -10,8 +10,6 @@ The control connection alone decides whether the member is alive.  On the others
 behind megabytes, so they have a long timeout, and are closed with the control connection.
 """
 
-from __future__ import annotations
-
 from collections.abc import Awaitable, Iterator, Sequence
 from contextlib import contextmanager, suppress
 from enum import Enum, auto
@@ -415,7 +413,7 @@ class PeerLink(MemberLink):
                     nursery.cancel_scope.cancel()
                 try:
                     await stream.send(await queue.take())
-                except (EtcdError, trio.BrokenResourceError):
+                except EtcdError, trio.BrokenResourceError:
                     await trio.sleep_forever()  # `watch` gets the reason, and cancels this task
         return ended
 

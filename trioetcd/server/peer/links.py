@@ -6,8 +6,6 @@ Restarts  yes: links are recreated, and raft resends lost messages.  Each link i
           same supervisor, and restarted alone.
 """
 
-from __future__ import annotations
-
 import json
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from contextlib import suppress

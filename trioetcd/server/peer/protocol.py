@@ -10,8 +10,6 @@ etcd members use rafthttp instead (see `rafthttp/`).  This protocol is gRPC on t
 Pure.
 """
 
-from __future__ import annotations
-
 from collections.abc import Coroutine, Iterable
 from enum import Enum
 from typing import Any, NamedTuple, Protocol
@@ -117,7 +115,7 @@ class Introduction(NamedTuple):
                 raise ValueError(known)
             standing = b"".join(metadata.get(_STANDING.decode(), ()))
             return cls(cluster, sender, to, urls, version, known, standing, listed)
-        except (KeyError, IndexError, ValueError):
+        except KeyError, IndexError, ValueError:
             raise Refused(
                 Status.INVALID_ARGUMENT,
                 "the request lacks valid peer metadata; only cluster members can call this method",
@@ -133,7 +131,7 @@ def source_port_in(metadata: Metadata) -> int:
     """The port in `source_port_header`; 0 if there is none."""
     try:
         return int(metadata[_SOURCE_PORT.decode()][0])
-    except (KeyError, IndexError, ValueError):
+    except KeyError, IndexError, ValueError:
         return 0
 
 

@@ -1,7 +1,5 @@
 """The queue of raft messages for one stream to one member."""
 
-from __future__ import annotations
-
 from collections import deque
 from collections.abc import Callable
 from typing import Protocol
@@ -67,7 +65,7 @@ class PeerSendQueue:
             data = join_messages((message,))
             try:
                 stream.send_nowait(data)
-            except (EtcdError, trio.BrokenResourceError):
+            except EtcdError, trio.BrokenResourceError:
                 return self._drop()
             self._traffic.sent_bytes += len(data)
             return True

@@ -5,8 +5,6 @@ members and to other members are refused, and so are the streams that the `Filte
 Source: etcd server/etcdserver/api/rafthttp/http.go (checks), api/etcdhttp/peer.go (rpcs).
 """
 
-from __future__ import annotations
-
 from collections.abc import Awaitable, Callable, Mapping, Sequence
 from typing import Protocol
 

@@ -1,7 +1,5 @@
 """The order in which a member sends snapshots: to replicas one at a time, and after all others."""
 
-from __future__ import annotations
-
 from collections.abc import AsyncIterator, Awaitable, Callable
 from contextlib import asynccontextmanager
 

@@ -8,8 +8,6 @@ Only a transfer that makes no progress times out.  Opening and syncing a large d
 time; keepalive pings show meanwhile that the other member is alive.
 """
 
-from __future__ import annotations
-
 import math
 from dataclasses import replace
 from hashlib import sha256

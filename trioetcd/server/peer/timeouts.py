@@ -5,8 +5,6 @@ round trips must grow with it, or work on a slow network is abandoned and restar
 Source: etcd server/config/config.go (PeerDialTimeout, ReqTimeout, BootstrapTimeoutEffective).
 """
 
-from __future__ import annotations
-
 from dataclasses import dataclass
 
 

@@ -4,8 +4,6 @@ They are separate from the links, which are replaced when a member's URLs change
 Source: etcd server/etcdserver/api/rafthttp/metrics.go.
 """
 
-from __future__ import annotations
-
 from dataclasses import dataclass, field
 
 from trioetcd.actors.raft.types import NodeID

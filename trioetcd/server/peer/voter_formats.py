@@ -4,8 +4,6 @@ A member may have missed that a voter was moved back to etcd before it went down
 others what they recall.
 """
 
-from __future__ import annotations
-
 import struct
 from functools import partial
 

@@ -4,8 +4,6 @@ They block, and raise StartError or the errors of the disk.
 Source: etcd server/etcdserver/bootstrap.go, raft.go (startNode, restartNode).
 """
 
-from __future__ import annotations
-
 import random
 from contextlib import ExitStack, closing
 from dataclasses import dataclass, replace

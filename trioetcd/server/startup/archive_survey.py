@@ -3,8 +3,6 @@
 A timeline there shows that a cluster has existed, even if none of its machines is left.
 """
 
-from __future__ import annotations
-
 from typing import TYPE_CHECKING, NamedTuple
 
 import trio

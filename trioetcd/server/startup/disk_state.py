@@ -5,8 +5,6 @@ copy, needs a witness: the file `log-end`, the database, or a snapshot file.  If
 lost, the log is trusted, as in etcd.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from contextlib import suppress
 from dataclasses import dataclass, replace

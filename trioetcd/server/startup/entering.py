@@ -1,7 +1,5 @@
 """The last steps of a startup, once the member's actors run: it checks, publishes and promotes."""
 
-from __future__ import annotations
-
 import math
 from typing import TYPE_CHECKING
 

@@ -10,8 +10,6 @@ membership and of raft's configuration.
 Source: etcd server/etcdserver/bootstrap.go (createConfigChangeEnts); Raft thesis §4.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Sequence
 from dataclasses import dataclass
 
@@ -135,7 +133,7 @@ def _applicable(entry: Entry, future: _Future, applied: int) -> Entry:
     if entry.type and entry.index > applied:
         try:
             future.apply(conf_change_of(entry))
-        except (ConfChangeRefused, ValueError):
+        except ConfChangeRefused, ValueError:
             return Entry(EntryType.NORMAL, entry.term, entry.index, b"")
     return entry
 

@@ -3,8 +3,6 @@
 Source: etcd server/etcdserver/bootstrap.go (bootstrapBackend, bootstrapWALFromSnapshot).
 """
 
-from __future__ import annotations
-
 from trioetcd.actors.backend.backend import Backend
 from trioetcd.actors.backend.buckets import MEMBERS
 from trioetcd.actors.backend.errors import DatabaseDamaged

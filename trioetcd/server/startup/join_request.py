@@ -5,8 +5,6 @@ attempt starts from the member list, and so continues after an attempt that ende
 The only change of the voters is the removal of one that is down.  `entering.py` has the promotion.
 """
 
-from __future__ import annotations
-
 from collections.abc import AsyncIterator, Callable, Sequence
 from contextlib import AsyncExitStack, asynccontextmanager
 from dataclasses import dataclass

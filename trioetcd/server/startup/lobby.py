@@ -8,8 +8,6 @@ The earlier copy of a voter reports its members and its log, so that other copie
 and empty members do not bootstrap next to it.
 """
 
-from __future__ import annotations
-
 from trioetcd.actors.cluster.initial_cluster import initial_members
 from trioetcd.actors.cluster.member import cluster_id
 from trioetcd.server.config.node_settings import NodeSettings

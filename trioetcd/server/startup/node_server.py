@@ -5,8 +5,6 @@ to wait for a leader, an orchestrator would restart members again and again, and
 ever be elected.
 """
 
-from __future__ import annotations
-
 import datetime
 import sys
 import time

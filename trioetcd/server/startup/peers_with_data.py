@@ -8,8 +8,6 @@ The record counts only for the cluster that the member would have bootstrapped w
 An operator who changes the initial members or the token, or forces the member, has decided anew.
 """
 
-from __future__ import annotations
-
 from contextlib import suppress
 from dataclasses import replace
 

@@ -1,7 +1,5 @@
 """The result of a startup's decision: what the member does, by which rule, and why."""
 
-from __future__ import annotations
-
 from dataclasses import KW_ONLY, dataclass
 from enum import Enum
 

@@ -16,8 +16,6 @@ Waiting is safe, because the member neither votes nor serves clients before it h
 step that changes the cluster is the request of `--join` to add this member.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from contextlib import nullcontext
 from dataclasses import replace

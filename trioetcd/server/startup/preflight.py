@@ -4,8 +4,6 @@ A voter that `--replace` has removed stays removed, so whatever could keep its s
 starting is tried first.  The member has bound its ports and read its certificates even earlier.
 """
 
-from __future__ import annotations
-
 import os.path
 from contextlib import closing
 

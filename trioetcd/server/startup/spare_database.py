@@ -4,8 +4,6 @@ A copy that drops hard links can leave the data in `db` alone, on all members at
 peer can send them.  A spare that is not used changes nothing but the member's messages.
 """
 
-from __future__ import annotations
-
 import os.path
 from dataclasses import replace
 

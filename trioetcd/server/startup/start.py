@@ -3,8 +3,6 @@
 docs/internals/startup.md describes these steps, and has the table of the decision.
 """
 
-from __future__ import annotations
-
 import struct
 from collections.abc import AsyncIterator, Awaitable, Callable, Iterator, Sequence
 from contextlib import (

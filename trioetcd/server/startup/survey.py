@@ -4,8 +4,6 @@ It asks the members that the settings and the data directory name, the members t
 one, and the voters that any of them list.
 """
 
-from __future__ import annotations
-
 from collections.abc import Awaitable, Callable, Iterable, Mapping
 from dataclasses import dataclass, field, replace
 from functools import cached_property

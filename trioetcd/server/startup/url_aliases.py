@@ -4,8 +4,6 @@ An operator may add a member by its IP address, and start it with host names, or
 Source: etcd pkg/netutil (URLStringsEqual).
 """
 
-from __future__ import annotations
-
 from collections.abc import Collection, Mapping
 from typing import NamedTuple
 

@@ -4,8 +4,6 @@ As in etcd, clients that connect early wait until the member serves.  Only a req
 gets a response earlier, which says what the member waits for.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Callable
 

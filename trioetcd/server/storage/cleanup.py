@@ -4,8 +4,6 @@ Each deletion is logged.  None is synced, and none has to succeed: the next star
 again.
 """
 
-from __future__ import annotations
-
 import os.path
 from collections.abc import Callable, Iterator
 from contextlib import suppress

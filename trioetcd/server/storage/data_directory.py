@@ -11,8 +11,6 @@ The layout is etcd's, with a few small files more:
 The small files describe the log and the database, and mean nothing without them.
 """
 
-from __future__ import annotations
-
 import os.path
 import re
 from collections.abc import Callable

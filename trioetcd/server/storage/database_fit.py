@@ -12,8 +12,6 @@ A foreign database would undo acknowledged writes, so a spare needs all of this:
 Everything blocks, and no file changes.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterator
 from contextlib import closing, suppress
 from functools import partial

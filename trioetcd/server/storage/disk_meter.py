@@ -4,8 +4,6 @@ The file system's free space alone would mislead.  Some changes are not written 
 the preallocated segment can take more, and old segments can be removed.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 
 from trioetcd.actors.backend.actor import BackendActor

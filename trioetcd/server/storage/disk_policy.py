@@ -13,8 +13,6 @@ and compact.  Free pages in the database count as room, so a compaction ends a s
 Stepping aside is safe whatever the members believe of each other: to raft it is a lost message.
 """
 
-from __future__ import annotations
-
 from collections.abc import Collection
 from enum import IntEnum
 from typing import NamedTuple

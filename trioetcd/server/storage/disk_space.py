@@ -3,8 +3,6 @@
 The disks are measured every second, after each commit, and after each MiB that a follower appends.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Sequence
 
 from trioetcd.actors.raft.types import Entry, data_bytes

@@ -5,8 +5,6 @@ says what was interrupted, and `LEFTOVERS` has a row for each such name.  A file
 never touched, however similar its name.  The table is pure; `cleanup.py` acts on it.
 """
 
-from __future__ import annotations
-
 import os.path
 import re
 from collections.abc import Callable, Iterator

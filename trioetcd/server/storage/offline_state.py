@@ -1,7 +1,5 @@
 """The replicated state without a running member: applies entries with the real applier."""
 
-from __future__ import annotations
-
 import gc
 from typing import cast
 

@@ -3,8 +3,6 @@
 A row is freed by the compaction that reaches its key's next revision.
 """
 
-from __future__ import annotations
-
 import json
 from collections import Counter
 from typing import NamedTuple

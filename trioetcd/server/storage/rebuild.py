@@ -3,8 +3,6 @@
 Segments outlive their snapshots (`--max-wals`), so a log often begins with the first entry.
 """
 
-from __future__ import annotations
-
 from collections import deque
 from collections.abc import Generator, Iterator
 from contextlib import closing, contextmanager

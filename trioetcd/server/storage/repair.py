@@ -15,8 +15,6 @@ Restarts  no: it fails only when the member cannot repair itself, and has to sto
 5. Clients are served again when the committed entries are applied.
 """
 
-from __future__ import annotations
-
 import math
 from collections.abc import Callable
 from typing import TYPE_CHECKING

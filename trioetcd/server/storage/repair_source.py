@@ -4,8 +4,6 @@ Any member may send, also without a leader, if it has applied all entries that t
 log lacks.  A member with a CORRUPT alarm is the last resort.  `repair.py` has the other side.
 """
 
-from __future__ import annotations
-
 import math
 from typing import TYPE_CHECKING
 

@@ -9,8 +9,6 @@ again.
 Source: etcd etcdutl/snapshot/v3_snapshot.go (Restore, saveWALAndSnap, updateCIndex).
 """
 
-from __future__ import annotations
-
 from contextlib import ExitStack, closing
 from pathlib import Path
 
@@ -65,7 +63,7 @@ def _start_of_restore(directory: DataDirectory) -> Snapshot | None:
         return None
     try:
         log = recover(directory.disk, directory.paths.wal, directory.paths.snap)
-    except (LogCorrupt, SegmentsBroken):
+    except LogCorrupt, SegmentsBroken:
         return None
     # Only a restore votes in the first term, and only ours writes a snapshot file without data.
     is_restore = log.hard_state.term == FIRST_TERM and log.hard_state.vote and not log.entries

@@ -3,8 +3,6 @@
 A received database is written next to the one in use; see `actors/snapshot/transfer.py`.
 """
 
-from __future__ import annotations
-
 import errno
 from collections.abc import Callable, Iterator
 from typing import Protocol

@@ -1,7 +1,5 @@
 """The replicated state: everything that an entry of the log can change."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 
 from trioetcd.actors.apply.alarms import BUCKET as ALARM

@@ -1,7 +1,5 @@
 """The opened storage of a member, as its startup hands it to the running member."""
 
-from __future__ import annotations
-
 from contextlib import suppress
 from dataclasses import dataclass, field
 

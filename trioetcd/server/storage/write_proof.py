@@ -12,8 +12,6 @@ The second part goes through the writes from the newest to the oldest.  Until it
 effective write, that key is the same as in the database, so comparisons on it can be evaluated.
 """
 
-from __future__ import annotations
-
 from collections import deque
 from collections.abc import Callable, Collection, Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field, replace

@@ -1,7 +1,5 @@
 """A client's calls: unary, with one answer, and streaming, with messages both ways."""
 
-from __future__ import annotations
-
 from collections import deque
 from types import TracebackType
 from typing import NamedTuple, Protocol

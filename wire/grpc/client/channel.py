@@ -10,8 +10,6 @@ exponential backoff after failures.
 Source: grpc/doc/connection-backoff.md, wait-for-ready.md; gRFC A6 (transparent retries).
 """
 
-from __future__ import annotations
-
 import random
 from collections.abc import AsyncIterator, Callable, Coroutine
 from contextlib import AbstractContextManager, asynccontextmanager, nullcontext

@@ -12,8 +12,6 @@ follows:
 Source: RFC 9113.
 """
 
-from __future__ import annotations
-
 import math
 from collections.abc import Callable, Coroutine
 from functools import lru_cache

@@ -5,8 +5,6 @@ have been applied must not be repeated.
 `failures.py` says what each error means.  The messages are grpc-go's.
 """
 
-from __future__ import annotations
-
 from trioetcd.wire.errors import (
     DeadlineExceeded,
     EtcdError,

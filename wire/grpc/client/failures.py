@@ -18,8 +18,6 @@ an outage.  Source: grpc/doc/statuscodes.md, http-grpc-status-mapping.md, PROTOC
 ("Errors"); etcd client/v3/retry.go, watch.go (isHaltErr).  The messages are grpc-go's.
 """
 
-from __future__ import annotations
-
 from enum import Enum, auto
 from typing import NamedTuple
 

@@ -8,8 +8,6 @@ begins anew for as long as a transfer advances in either direction.
 Source: grpc-go internal/transport/http2_client.go (keepalive).
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Sized
 from math import inf
 from typing import NamedTuple

@@ -1,7 +1,5 @@
 """Parses the header blocks of a response.  Source: grpc/doc/PROTOCOL-HTTP2.md ("Responses")."""
 
-from __future__ import annotations
-
 from trioetcd.wire.errors import EtcdError, Status
 from trioetcd.wire.grpc.client.errors import UnansweredNotGRPC
 from trioetcd.wire.grpc.client.failures import from_http_status, from_status

@@ -1,7 +1,5 @@
 """A channel to a server that runs in the same Trio run as its client."""
 
-from __future__ import annotations
-
 import trio
 
 from trioetcd.wire.grpc.client.calls import ClientStreamingCall

@@ -8,8 +8,6 @@ Every call lets the loop make a pass, so a client that reads in a tight loop sta
 Handlers that are coroutines run in the server's tasks, so a cancelled call returns at once.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from functools import lru_cache
 from math import inf

@@ -1,7 +1,5 @@
 """A streaming call of a `LocalConnection`: joins the client's call to the method's handler."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Sequence
 from functools import partial
 

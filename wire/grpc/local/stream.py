@@ -1,7 +1,5 @@
 """Streaming calls whose client is in this process: runs their handlers, and counts them."""
 
-from __future__ import annotations
-
 from abc import ABC, abstractmethod
 from collections import deque
 from collections.abc import Iterable, Sequence

@@ -1,7 +1,5 @@
 """Unary calls that other threads make on a `LocalConnection`, without a Trio task on any side."""
 
-from __future__ import annotations
-
 from collections import deque
 from collections.abc import Callable
 from contextlib import suppress

@@ -1,7 +1,5 @@
 """Unary calls whose client is in this process: an embedded client, the gateway, or another call."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Sequence
 
 import trio

@@ -13,8 +13,6 @@ Until a client has made its first call there is no `Connection`: see `idle_conne
 Source: RFC 9113; grpc/doc/PROTOCOL-HTTP2.md; grpc-go internal/transport/http2_server.go.
 """
 
-from __future__ import annotations
-
 import math
 from collections.abc import Awaitable, Callable
 from contextlib import suppress
@@ -97,7 +95,7 @@ async def serve_connection(
                 first.template,
             )
             await connection.run(source, first)
-    except (trio.BrokenResourceError, trio.ClosedResourceError):
+    except trio.BrokenResourceError, trio.ClosedResourceError:
         pass  # the client has disconnected
     finally:
         if connection is not None:
@@ -358,7 +356,7 @@ class Connection:
                 piece = data[start : start + BURST_BYTES]
                 await self._sender.send_all(piece)
                 self._report(len(piece))
-        except (trio.BrokenResourceError, trio.ClosedResourceError):
+        except trio.BrokenResourceError, trio.ClosedResourceError:
             self.nursery.cancel_scope.cancel()
             return
         self._is_blocked = False
@@ -375,7 +373,7 @@ class Connection:
         try:
             if isinstance(self._stream, trio.abc.HalfCloseableStream):
                 await self._stream.send_eof()
-        except (trio.BrokenResourceError, trio.ClosedResourceError):
+        except trio.BrokenResourceError, trio.ClosedResourceError:
             self.nursery.cancel_scope.cancel()
 
     def _close_within(self, seconds: float) -> None:

@@ -9,8 +9,6 @@ Tests: tests/wire/grpc/server/test_differential.py compares this with h2 alone, 
 Source: RFC 9113; grpc/doc/PROTOCOL-HTTP2.md.
 """
 
-from __future__ import annotations
-
 import math
 import struct
 from collections.abc import Sequence

@@ -1,7 +1,5 @@
 """Runs the handlers of unary methods, translates their errors, and detects stalled clients."""
 
-from __future__ import annotations
-
 import traceback
 from collections.abc import Awaitable, Callable, Iterator
 from functools import partial

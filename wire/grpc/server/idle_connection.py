@@ -7,8 +7,6 @@ that h2 had after that preface.
 Source: RFC 9113 §3.4, §6.5.3.
 """
 
-from __future__ import annotations
-
 import math
 from collections.abc import Awaitable, Callable
 from enum import Enum, auto
@@ -182,7 +180,7 @@ class IdleConnection(OneStageReceiver):
                         self._wait_for_first_call()
                     if not await lifecycle.io.feed(self._source, self):
                         return _Wait.DISCONNECTED
-            except (trio.BrokenResourceError, trio.ClosedResourceError):
+            except trio.BrokenResourceError, trio.ClosedResourceError:
                 return _Wait.DISCONNECTED
             finally:
                 lifecycle.forget_call(scope.cancel)

@@ -6,8 +6,6 @@ together before it writes, and needs no task for the stream.  `MessageCalls.run`
 stream, and one that has to wait.
 """
 
-from __future__ import annotations
-
 from collections import deque
 from collections.abc import Callable, Sequence
 

@@ -1,7 +1,5 @@
 """HTTP requests over HTTP/2 that are not gRPC: health checks, metrics, the JSON gateway."""
 
-from __future__ import annotations
-
 from functools import partial
 
 import trio

@@ -10,8 +10,6 @@ requests a round trip; once a connection buffers many bytes, `shrink_windows` ma
 Source: RFC 9113 §6.9.2, §6.9.3.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from typing import Protocol
 

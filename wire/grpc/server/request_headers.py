@@ -7,8 +7,6 @@ Source: RFC 9113 §8.2, §8.3; grpc/doc/PROTOCOL-HTTP2.md; golang.org/x/net http
 (`readMetaFrame`); grpc-go internal/transport/http2_server.go (`operateHeaders`).
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from dataclasses import replace
 from operator import itemgetter

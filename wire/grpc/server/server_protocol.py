@@ -8,8 +8,6 @@ to be reset) are counted; beyond `Limits` the connection closes with GOAWAY ENHA
 Source: RFC 9113; grpc/doc/PROTOCOL-HTTP2.md.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 
 from h2 import events

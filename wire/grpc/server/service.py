@@ -10,8 +10,6 @@ There are three kinds of handler:
 A call that may return much passes its connection's `Backlog` first: see `Method.returns`.
 """
 
-from __future__ import annotations
-
 from collections.abc import Awaitable, Callable, Sequence
 from dataclasses import dataclass, field
 from typing import Any, Protocol

@@ -5,8 +5,6 @@ Its handler runs in a task of its own.  A stream whose messages are calls of a b
 Source: RFC 9113 §6.9; grpc/doc/PROTOCOL-HTTP2.md.
 """
 
-from __future__ import annotations
-
 from collections import deque
 from collections.abc import Awaitable, Callable, Sequence
 from functools import partial

@@ -5,8 +5,6 @@ request, and the bytes of the response that wait for a window.
 Source: RFC 9113 §5.1, §6.9, §8.1.
 """
 
-from __future__ import annotations
-
 import math
 from collections import deque
 from collections.abc import Awaitable, Callable, Iterable

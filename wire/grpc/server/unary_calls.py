@@ -4,8 +4,6 @@ The errors for requests that are truncated or too long are those of etcd 3.4.23 
 Source: grpc/doc/PROTOCOL-HTTP2.md.
 """
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from functools import lru_cache
 

@@ -18,8 +18,6 @@ command.  The result is `status N`, with a negative N for a signal, or `errno N`
 Source: prctl(2), PR_SET_CHILD_SUBREAPER and PR_SET_PDEATHSIG.
 """
 
-from __future__ import annotations
-
 import os
 import signal
 import subprocess

@@ -1,7 +1,5 @@
 """Files, their syncs and locks, and disk space, on each operating system."""
 
-from __future__ import annotations
-
 import errno
 import os
 import shutil
@@ -132,7 +130,7 @@ def can_write_back(descriptor: int) -> bool:
     """Only Linux can, unless a sandbox forbids it.  A call without flags takes no write error."""
     try:
         _sync_file_range(descriptor, 0, 0, 0)
-    except (OSError, ImportError, AttributeError):  # Python may lack ctypes, or libc the function
+    except OSError, ImportError, AttributeError:  # Python may lack ctypes, or libc the function
         return False
     return True
 

@@ -1,7 +1,5 @@
 """Forks, limits, clocks and the names of programs, on each operating system."""
 
-from __future__ import annotations
-
 import errno
 import mmap
 import os

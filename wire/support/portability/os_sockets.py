@@ -1,7 +1,5 @@
 """Sockets, their options, and the system's CA certificates, on each operating system."""
 
-from __future__ import annotations
-
 import errno
 import os
 import select

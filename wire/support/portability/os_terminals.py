@@ -1,7 +1,5 @@
 """Terminals, standard input and signals, on each operating system."""
 
-from __future__ import annotations
-
 import errno
 import os
 import select

@@ -1,7 +1,5 @@
 """`ctl apply` at a member in the same process."""
 
-from __future__ import annotations
-
 import json
 from contextlib import asynccontextmanager
 

@@ -1,7 +1,5 @@
 """What a file for `ctl apply` means, and how its mistakes are reported."""
 
-from __future__ import annotations
-
 import codecs
 import json
 from dataclasses import dataclass

@@ -1,7 +1,5 @@
 """The order of a plan's steps, and its digest."""
 
-from __future__ import annotations
-
 from itertools import product
 
 import pytest

@@ -1,7 +1,5 @@
 """`ctl apply` at trioetcd and Go's etcd, with TLS, authentication and real workers."""
 
-from __future__ import annotations
-
 from functools import partial
 
 import pytest

@@ -1,7 +1,5 @@
 """Facts about healthy and sick members, and what `doctor` reports about them."""
 
-from __future__ import annotations
-
 import datetime
 from dataclasses import replace
 

@@ -1,7 +1,5 @@
 """Whatever `doctor` advises works as it is printed, in the shell that has asked."""
 
-from __future__ import annotations
-
 import datetime
 import json
 import os

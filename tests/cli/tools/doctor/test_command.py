@@ -1,7 +1,5 @@
 """`ctl doctor` as a whole: its output and exit status against running members."""
 
-from __future__ import annotations
-
 import json
 
 import pytest

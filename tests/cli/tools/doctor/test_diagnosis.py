@@ -1,7 +1,5 @@
 """What is wrong with a cluster: each illness is named, and the healthy are left in peace."""
 
-from __future__ import annotations
-
 import datetime
 import re
 from dataclasses import replace

@@ -1,7 +1,5 @@
 """What makes room in a database, and when there is none to make."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 
 import pytest

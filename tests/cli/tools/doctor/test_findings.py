@@ -1,7 +1,5 @@
 """Findings that repeat for each member are merged, and commands are told apart from words."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 
 import pytest

@@ -1,7 +1,5 @@
 """The hashes that `doctor` asks for can be compared."""
 
-from __future__ import annotations
-
 from trioetcd.cli.tools.monitor.cluster_facts import ClusterFacts, MemberFacts
 from trioetcd.cli.tools.monitor.gathering import add_hashes
 from trioetcd.wire.pb import etcdserverpb as pb

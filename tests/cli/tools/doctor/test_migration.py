@@ -1,7 +1,5 @@
 """`trioetcd ctl migrate check`: what keeps a cluster of etcd from being moved, and what to do."""
 
-from __future__ import annotations
-
 import datetime
 import json
 

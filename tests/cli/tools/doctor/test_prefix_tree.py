@@ -1,7 +1,5 @@
 """The prefixes that `doctor` and `reclaim` name are those where the bytes are."""
 
-from __future__ import annotations
-
 import pytest
 import trio
 

@@ -1,7 +1,5 @@
 """`ctl reclaim`: a full database takes writes again, or it is said what fills it."""
 
-from __future__ import annotations
-
 import json
 from collections.abc import AsyncIterator
 from contextlib import AsyncExitStack, asynccontextmanager, suppress

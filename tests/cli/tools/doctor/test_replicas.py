@@ -1,7 +1,5 @@
 """What `doctor` and `top` say of read replicas."""
 
-from __future__ import annotations
-
 import json
 import re
 from dataclasses import replace

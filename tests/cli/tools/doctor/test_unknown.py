@@ -1,7 +1,5 @@
 """Without evidence, `doctor`, `migrate check` and the web page say that they do not know."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 
 import pytest

@@ -1,7 +1,5 @@
 """Queues and schedules with failures, for the tests of the commands and the web page."""
 
-from __future__ import annotations
-
 from contextlib import suppress
 
 CENTURY = 36500 * 86400  # a period that does not end during a test

@@ -1,7 +1,5 @@
 """`ctl queue` and `ctl schedule`."""
 
-from __future__ import annotations
-
 import json
 
 import pytest

@@ -1,7 +1,5 @@
 """`ctl job-metrics`, and the alert rules that use its figures."""
 
-from __future__ import annotations
-
 import re
 import subprocess
 from functools import partial

@@ -1,7 +1,5 @@
 """The browser's page, for the test files that define the fixture `scene`."""
 
-from __future__ import annotations
-
 import pytest
 
 from tests.cli.tools.ui.browser import connected

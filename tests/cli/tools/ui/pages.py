@@ -1,7 +1,5 @@
 """The page's server in the process of a test, asked without sockets."""
 
-from __future__ import annotations
-
 import json
 from collections.abc import AsyncIterator, Callable, Sequence
 from contextlib import AsyncExitStack, asynccontextmanager

@@ -1,7 +1,5 @@
 """The browser and the clusters that the tests of the page share."""
 
-from __future__ import annotations
-
 import json
 import subprocess
 import sys

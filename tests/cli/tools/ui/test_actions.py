@@ -1,7 +1,5 @@
 """A change happens once, and its outcome is reported where the user looks.  All with TLS."""
 
-from __future__ import annotations
-
 import pytest
 
 from tests.cli.tools.jobs.samples import make_dead, run_job

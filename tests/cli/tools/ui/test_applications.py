@@ -1,7 +1,5 @@
 """The overview's findings about schedules, queues and quotas."""
 
-from __future__ import annotations
-
 from typing import Any
 
 import pytest

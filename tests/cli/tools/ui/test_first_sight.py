@@ -1,7 +1,5 @@
 """What the page shows without scrolling, on a desktop and on a phone, and what its editor saves."""
 
-from __future__ import annotations
-
 import json
 import time
 

@@ -1,7 +1,5 @@
 """What the page's server tells of keys, and the changes that it makes."""
 
-from __future__ import annotations
-
 import time
 
 import pytest

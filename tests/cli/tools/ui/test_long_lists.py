@@ -1,7 +1,5 @@
 """No list on the page grows with the store."""
 
-from __future__ import annotations
-
 import pytest
 
 from tests.cli.tools.ui.browser import Page

@@ -1,7 +1,5 @@
 """What the page tells of members and users, and what it never tells."""
 
-from __future__ import annotations
-
 import json
 import socket
 

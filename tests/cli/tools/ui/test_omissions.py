@@ -1,7 +1,5 @@
 """The page shows what is there, or says what it leaves out or does not know.  All with TLS."""
 
-from __future__ import annotations
-
 import json
 from base64 import b64decode
 from contextlib import suppress

@@ -1,7 +1,5 @@
 """The page in a browser, at three members of trioetcd and at Go's etcd 3.5.1."""
 
-from __future__ import annotations
-
 import json
 import os
 import signal

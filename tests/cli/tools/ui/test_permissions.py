@@ -1,7 +1,5 @@
 """What a page shows whose user lacks a right, or that has no user."""
 
-from __future__ import annotations
-
 from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager, closing
 from functools import partial

@@ -1,7 +1,5 @@
 """New data reach every view without disturbing a click, a scroll position or selected text."""
 
-from __future__ import annotations
-
 import time
 
 import pytest

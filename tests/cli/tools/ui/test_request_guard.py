@@ -1,7 +1,5 @@
 """Which requests the web page's server accepts, and the security headers of its responses."""
 
-from __future__ import annotations
-
 import json
 import re
 

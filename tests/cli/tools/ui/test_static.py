@@ -1,7 +1,5 @@
 """The page's files: they fit together, load nothing from elsewhere, and make no markup of text."""
 
-from __future__ import annotations
-
 import re
 from posixpath import normpath
 

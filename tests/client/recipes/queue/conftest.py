@@ -1,7 +1,5 @@
 """A client of a node in this process, and the ways in which an attempt can end."""
 
-from __future__ import annotations
-
 from contextlib import suppress
 
 import pytest

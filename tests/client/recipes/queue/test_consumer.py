@@ -4,8 +4,6 @@ The exploration shows that no order of steps loses an item.  These tests add wha
 refusals, deadlines, and which requests a consumer saves.
 """
 
-from __future__ import annotations
-
 from math import inf
 
 import pytest

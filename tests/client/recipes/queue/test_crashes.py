@@ -1,7 +1,5 @@
 """Items that kill their process, and outages that outlast a worker's lease."""
 
-from __future__ import annotations
-
 import pytest
 import trio
 

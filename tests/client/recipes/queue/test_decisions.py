@@ -1,7 +1,5 @@
 """A job decides its retry with `RetryLater` or `DoNotRetry`."""
 
-from __future__ import annotations
-
 import asyncio
 import pickle
 from datetime import timedelta

@@ -1,7 +1,5 @@
 """`RetryLater` without spending an attempt, and its subclasses."""
 
-from __future__ import annotations
-
 import pickle
 from datetime import timedelta
 from math import nan

@@ -1,7 +1,5 @@
 """Delayed items in many priorities come in the right order, and cost a job few calls."""
 
-from __future__ import annotations
-
 import random
 
 import pytest

@@ -1,7 +1,5 @@
 """`wait_until_empty`: what counts as work, the cost of the wait, and outages."""
 
-from __future__ import annotations
-
 from unittest.mock import patch
 
 import pytest

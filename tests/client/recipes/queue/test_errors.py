@@ -1,7 +1,5 @@
 """The error of a retried item is stored, as long as that costs little and displaces nothing."""
 
-from __future__ import annotations
-
 from contextlib import suppress
 
 import pytest

@@ -1,7 +1,5 @@
 """A queue takes only its own items, and other keys below its prefixes neither break nor slow it."""
 
-from __future__ import annotations
-
 import pytest
 import trio
 

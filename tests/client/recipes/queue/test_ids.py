@@ -1,7 +1,5 @@
 """`cancel`, and ids that are remembered."""
 
-from __future__ import annotations
-
 from datetime import timedelta
 
 import pytest

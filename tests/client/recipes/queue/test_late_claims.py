@@ -1,7 +1,5 @@
 """A claim that reaches the server after its worker has given up on it does not block the item."""
 
-from __future__ import annotations
-
 import pytest
 import trio
 

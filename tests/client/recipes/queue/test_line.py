@@ -1,7 +1,5 @@
 """Workers that share a queue: the cost of an item, dead workers, outages and cancellation."""
 
-from __future__ import annotations
-
 from collections import Counter
 
 import pytest

@@ -1,7 +1,5 @@
 """Serial queues, and the sole worker of an ordered queue."""
 
-from __future__ import annotations
-
 import pytest
 import trio
 

@@ -1,7 +1,5 @@
 """`put_many`: the order, the limits of a request, and how far a failed call has got."""
 
-from __future__ import annotations
-
 import asyncio
 import pickle
 import time

@@ -1,7 +1,5 @@
 """Delayed items, ids, transactional puts, ordered queues, and the status of a queue."""
 
-from __future__ import annotations
-
 from datetime import timedelta
 from math import inf, nan
 from uuid import UUID

@@ -1,7 +1,5 @@
 """Queues, on every server."""
 
-from __future__ import annotations
-
 from collections import Counter
 
 import pytest

@@ -1,7 +1,5 @@
 """Queues with a full quota, a full database, or a role that lacks some prefixes."""
 
-from __future__ import annotations
-
 from contextlib import asynccontextmanager, suppress
 
 import pytest

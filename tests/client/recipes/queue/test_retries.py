@@ -1,7 +1,5 @@
 """Failed items of queues: delays, attempt numbers, dead letters, and the cost of long queues."""
 
-from __future__ import annotations
-
 from contextlib import suppress
 from datetime import timedelta
 from itertools import pairwise

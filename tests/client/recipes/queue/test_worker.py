@@ -1,7 +1,5 @@
 """`Queue.run_worker`: concurrency, failures, time limits, shutdowns and lost leases."""
 
-from __future__ import annotations
-
 import asyncio
 import threading
 

@@ -1,7 +1,5 @@
 """A gateway without a member."""
 
-from __future__ import annotations
-
 from trioetcd.server.api.gateway.handler import Gateway
 from trioetcd.server.api.pipeline.clients import Clients
 from trioetcd.wire.grpc.server.service import Registry

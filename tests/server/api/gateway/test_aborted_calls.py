@@ -1,7 +1,5 @@
 """The responses of a client that has gone are freed without a collection."""
 
-from __future__ import annotations
-
 import gc
 import tracemalloc
 

@@ -1,7 +1,5 @@
 """Requests of several connections reach a batch handler before it finishes the batch."""
 
-from __future__ import annotations
-
 from functools import partial
 
 import trio

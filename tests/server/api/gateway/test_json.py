@@ -1,7 +1,5 @@
 """JSON to messages and back."""
 
-from __future__ import annotations
-
 import json
 import re
 from contextlib import suppress

@@ -1,7 +1,5 @@
 """How a stream ends at the gateway: in lines of JSON, whatever it ends with."""
 
-from __future__ import annotations
-
 import json
 from collections.abc import Awaitable, Callable
 from typing import Any

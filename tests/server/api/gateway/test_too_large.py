@@ -1,7 +1,5 @@
 """Bodies over the limit: the gateway refuses them in JSON, other pages in plain words."""
 
-from __future__ import annotations
-
 import json
 
 import pytest

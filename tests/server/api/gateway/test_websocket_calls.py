@@ -1,7 +1,5 @@
 """Calls by WebSocket: what the client says, what it hears, and the end."""
 
-from __future__ import annotations
-
 import json
 from collections.abc import Callable
 

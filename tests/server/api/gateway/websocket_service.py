@@ -1,7 +1,5 @@
 """A fake watch service behind the gateway, and a WebSocket that is connected to it."""
 
-from __future__ import annotations
-
 import json
 from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager

@@ -1,7 +1,5 @@
 """Requests that take too long are logged, with the times of their stages."""
 
-from __future__ import annotations
-
 import random
 from collections.abc import AsyncIterator, Callable
 from contextlib import asynccontextmanager

@@ -1,7 +1,5 @@
 """Spans of a member, as an OTLP collector receives them."""
 
-from __future__ import annotations
-
 import subprocess
 import sys
 import threading

@@ -1,7 +1,5 @@
 """The audit log says which branch of each transaction has run."""
 
-from __future__ import annotations
-
 import json
 from itertools import product
 

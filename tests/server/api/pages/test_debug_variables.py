@@ -1,7 +1,5 @@
 """/debug/vars."""
 
-from __future__ import annotations
-
 import json
 
 import pytest

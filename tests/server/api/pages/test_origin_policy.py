@@ -1,7 +1,5 @@
 """Which hosts and origins may use the HTTP side of a port."""
 
-from __future__ import annotations
-
 import pytest
 
 from tests.server.api.gateway.gateways import gateway_of

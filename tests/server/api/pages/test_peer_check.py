@@ -1,7 +1,5 @@
 """`/readyz?peers`: a new pod is ready only when the cluster can spare the next pod."""
 
-from __future__ import annotations
-
 import pytest
 import trio
 

@@ -1,7 +1,5 @@
 """/debug/profile: one at a time, no longer than a minute, and only for who asked for it."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from typing import Any
 

@@ -1,7 +1,5 @@
 """A store with many keys, and raw HTTP/2 requests that read all of them."""
 
-from __future__ import annotations
-
 from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager
 

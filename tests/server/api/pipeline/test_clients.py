@@ -1,7 +1,5 @@
 """A greedy client next to a modest one: how much of the greedy one's work the other waits for."""
 
-from __future__ import annotations
-
 import math
 from collections.abc import AsyncIterator
 from functools import partial

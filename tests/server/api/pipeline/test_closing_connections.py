@@ -1,7 +1,5 @@
 """A write whose connection ends in the same read does not wait for the next write."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 import pytest

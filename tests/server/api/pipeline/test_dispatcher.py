@@ -1,7 +1,5 @@
 """The connections of a port's batch share their work, and none of them loses anything by that."""
 
-from __future__ import annotations
-
 from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager
 

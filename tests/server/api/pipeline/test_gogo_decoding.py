@@ -3,8 +3,6 @@
 Each was sent to 3.4.23 and 3.5.1, which agree.
 """
 
-from __future__ import annotations
-
 import pytest
 from google.protobuf.message import Message
 

@@ -1,7 +1,5 @@
 """The header by hand is the header by protobuf."""
 
-from __future__ import annotations
-
 from types import SimpleNamespace
 
 import pytest

@@ -1,7 +1,5 @@
 """A linearizable read waits for a read index that was requested after the read arrived."""
 
-from __future__ import annotations
-
 from functools import partial
 from itertools import permutations
 

@@ -1,7 +1,5 @@
 """Who the user of a call is, for each kind of credentials.  No member runs."""
 
-from __future__ import annotations
-
 from contextlib import nullcontext
 from types import SimpleNamespace
 

@@ -1,7 +1,5 @@
 """Long lists and their clients: what is kept for a list is given back when nobody takes it."""
 
-from __future__ import annotations
-
 from collections.abc import AsyncIterator, Awaitable, Callable
 
 import pytest

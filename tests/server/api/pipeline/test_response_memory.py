@@ -1,7 +1,5 @@
 """Clients that do not read: the bytes that a member holds for them, and what they get later."""
 
-from __future__ import annotations
-
 import gc
 import tracemalloc
 from collections.abc import AsyncIterator

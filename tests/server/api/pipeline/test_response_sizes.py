@@ -1,7 +1,5 @@
 """Every registered method passes the back-pressure rule of `wire/back_pressure/backlog.py`."""
 
-from __future__ import annotations
-
 from collections.abc import AsyncIterator
 
 import pytest

@@ -1,7 +1,5 @@
 """For each RPC, a sample request and the callers that may send it."""
 
-from __future__ import annotations
-
 from dataclasses import dataclass
 
 from google.protobuf.message import Message

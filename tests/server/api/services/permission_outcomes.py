@@ -1,7 +1,5 @@
 """Sends a request, and reports whether the permission checks allowed it."""
 
-from __future__ import annotations
-
 import trio
 from google.protobuf.message import Message
 

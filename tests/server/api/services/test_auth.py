@@ -1,7 +1,5 @@
 """Authentication on a whole member: who is who, and what changes meanwhile."""
 
-from __future__ import annotations
-
 import random
 from collections.abc import AsyncIterator, Callable
 from pathlib import Path

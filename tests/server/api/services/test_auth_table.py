@@ -1,7 +1,5 @@
 """Every RPC, called by everybody: who is let in, who is not, and in which words."""
 
-from __future__ import annotations
-
 from collections.abc import AsyncIterator
 
 import pytest

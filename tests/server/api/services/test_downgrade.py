@@ -1,7 +1,5 @@
 """Downgrades are announced and called off."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 import pytest

@@ -5,8 +5,6 @@ operations of its transaction, and each path has a permission check of its own.
 `test_auth_table.py` tests which users may call each method at all.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from typing import NamedTuple
 

@@ -1,7 +1,5 @@
 """What one step of the event loop copies while a large list is answered: counted in bytes."""
 
-from __future__ import annotations
-
 import tracemalloc
 from collections.abc import Iterator
 from contextlib import contextmanager

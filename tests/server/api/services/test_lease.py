@@ -1,7 +1,5 @@
 """The Lease service, on a sole member and through a follower."""
 
-from __future__ import annotations
-
 from collections import Counter
 from types import SimpleNamespace
 

@@ -1,7 +1,5 @@
 """Locks and elections, called as a connection calls them."""
 
-from __future__ import annotations
-
 from collections.abc import AsyncIterator
 from dataclasses import replace
 

@@ -1,7 +1,5 @@
 """Transactions of thousands of operations: others are served while they are checked and applied."""
 
-from __future__ import annotations
-
 import pytest
 import trio
 

@@ -1,7 +1,5 @@
 """The Monitor service."""
 
-from __future__ import annotations
-
 import pytest
 
 from tests.cli.tools.doctor.advice.operator import Operator, operate

@@ -1,7 +1,5 @@
 """Permission checks on the rarer paths: batches, and users or leases that change during a call."""
 
-from __future__ import annotations
-
 import pytest
 import trio
 

@@ -1,7 +1,5 @@
 """Requests that are recognized from their bytes mean what the general checks say."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 
 import pytest

@@ -1,7 +1,5 @@
 """RangeStream, chunk by chunk: as etcd 3.7.1 sends it, and as Kubernetes 1.37 reads it."""
 
-from __future__ import annotations
-
 from collections.abc import AsyncIterator
 
 import pytest

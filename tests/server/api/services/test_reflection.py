@@ -1,7 +1,5 @@
 """What a member says of itself to tools that ask."""
 
-from __future__ import annotations
-
 import pytest
 from google.protobuf import descriptor_pb2, descriptor_pool
 

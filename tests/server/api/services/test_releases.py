@@ -3,8 +3,6 @@
 The expected values are those of etcd 3.5.1, 3.6.14 and 3.7.1.
 """
 
-from __future__ import annotations
-
 import json
 
 import pytest

@@ -1,7 +1,5 @@
 """The services of a member, called as a connection calls them."""
 
-from __future__ import annotations
-
 import gc
 import json
 import weakref

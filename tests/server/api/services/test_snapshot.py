@@ -1,7 +1,5 @@
 """Maintenance.Snapshot: etcd's messages, a file as of one moment, only so many at once."""
 
-from __future__ import annotations
-
 import errno
 import math
 from collections.abc import AsyncIterator, Iterator

@@ -1,7 +1,5 @@
 """The Watch service between a client's stream and the hub."""
 
-from __future__ import annotations
-
 from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager
 from types import SimpleNamespace

@@ -1,7 +1,5 @@
 """A write does not overtake a request for a watch that was sent before it on its connection."""
 
-from __future__ import annotations
-
 import json
 from base64 import b64encode
 

@@ -1,7 +1,5 @@
 """A watch ends with its permission, before it gets any later change."""
 
-from __future__ import annotations
-
 import json
 from collections.abc import AsyncIterator
 

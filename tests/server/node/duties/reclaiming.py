@@ -1,7 +1,5 @@
 """A simulated cluster that reclaims space automatically, and a workload that fills it."""
 
-from __future__ import annotations
-
 import random
 from collections.abc import AsyncIterator
 from contextlib import ExitStack, asynccontextmanager, closing

@@ -1,7 +1,5 @@
 """History that is forgotten by itself."""
 
-from __future__ import annotations
-
 import itertools
 from pathlib import Path
 

@@ -1,7 +1,5 @@
 """By default, the leader reports members with different data within a minute, and no others."""
 
-from __future__ import annotations
-
 from itertools import count
 
 import pytest

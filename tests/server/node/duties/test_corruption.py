@@ -1,7 +1,5 @@
 """Corruption checks find a member whose data differs from the others."""
 
-from __future__ import annotations
-
 from types import SimpleNamespace
 
 import pytest

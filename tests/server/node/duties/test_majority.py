@@ -1,7 +1,5 @@
 """A member is outvoted exactly if a majority of all voters has other keys, twice."""
 
-from __future__ import annotations
-
 from collections import Counter
 from itertools import product
 

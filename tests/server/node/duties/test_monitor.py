@@ -1,7 +1,5 @@
 """Whoever is refused for want of space finds the alarm that says so."""
 
-from __future__ import annotations
-
 import pytest
 import trio
 

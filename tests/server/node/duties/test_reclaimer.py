@@ -1,7 +1,5 @@
 """--auto-reclaim keeps old revisions from filling the quota, and discards no more than it must."""
 
-from __future__ import annotations
-
 import random
 
 import pytest

@@ -1,7 +1,5 @@
 """What a member knows about the times of revisions after it was cut off."""
 
-from __future__ import annotations
-
 import pytest
 import trio
 

@@ -3,8 +3,6 @@
 The test plays member `c`, which runs etcd, next to two trioetcd members.
 """
 
-from __future__ import annotations
-
 import json
 from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager

@@ -1,7 +1,5 @@
 """Proposals of etcd members that wait for the next leader."""
 
-from __future__ import annotations
-
 import pytest
 import trio
 

@@ -1,7 +1,5 @@
 """JSON of an unexpected structure, from an etcd member or from another service at its URL."""
 
-from __future__ import annotations
-
 from contextlib import suppress
 from types import SimpleNamespace
 

@@ -1,7 +1,5 @@
 """A snapshot's request is streamed to its handler, whatever its length."""
 
-from __future__ import annotations
-
 from collections.abc import AsyncIterator
 
 import pytest

@@ -1,7 +1,5 @@
 """Raft messages round-trip through both of etcd's framings, however the bytes are split."""
 
-from __future__ import annotations
-
 import pytest
 
 from trioetcd.actors.raft.types import TRANSFER, Entry, EntryType, Message, MessageType

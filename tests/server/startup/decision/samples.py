@@ -1,7 +1,5 @@
 """Sample members and settings for the startup decision, and the manual's table of its rules."""
 
-from __future__ import annotations
-
 import re
 from dataclasses import replace
 from pathlib import Path

@@ -1,7 +1,5 @@
 """Which earlier copies resume, in every order in which their members may decide."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 from itertools import combinations, product
 

@@ -1,7 +1,5 @@
 """Startups on both sides of each condition of each rule.  `test_rules.py` has the invariants."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 
 import pytest

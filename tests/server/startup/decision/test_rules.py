@@ -1,7 +1,5 @@
 """Enumerates the inputs of the startup's decision, and checks its invariants and its table."""
 
-from __future__ import annotations
-
 import re
 from dataclasses import replace
 from functools import cache

@@ -1,7 +1,5 @@
 """No program passes a barrier too early, and every program passes it in the end."""
 
-from __future__ import annotations
-
 from collections import Counter
 from contextlib import suppress
 from functools import partial

@@ -1,7 +1,5 @@
 """The base class of workloads: their rounds, and the errors that a fault explains."""
 
-from __future__ import annotations
-
 from abc import ABC, abstractmethod
 from collections.abc import Iterator
 from contextlib import contextmanager
@@ -129,7 +127,7 @@ class Workload(ABC):
         began = trio.current_time()
         try:
             yield
-        except (NoAnswer, LeaseLost):
+        except NoAnswer, LeaseLost:
             if program.had(Trouble.OUT_OF_TOUCH, began, began + RETRY_SECONDS):
                 raise
             with self.through_outages(program, what):

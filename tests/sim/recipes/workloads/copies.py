@@ -1,7 +1,5 @@
 """A cache or a settings object shows one revision of the store, never goes back, and catches up."""
 
-from __future__ import annotations
-
 from abc import abstractmethod
 from collections.abc import Iterator
 from dataclasses import dataclass

@@ -1,7 +1,5 @@
 """The model of anything that one block at a time holds under a lease."""
 
-from __future__ import annotations
-
 from dataclasses import dataclass, field
 
 import trio

@@ -1,7 +1,5 @@
 """Locks and leaderships have one holder at a time, in the order of arrival, with growing tokens."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from contextlib import suppress
 from functools import partial

@@ -1,7 +1,5 @@
 """The key of a presence returns with its latest value whenever it is lost, until the block ends."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from contextlib import suppress
 from functools import partial

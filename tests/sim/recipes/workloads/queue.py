@@ -1,7 +1,5 @@
 """A queue loses no item, gives each to one worker at a time, and does not repeat a finished job."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from contextlib import AsyncExitStack
 from dataclasses import dataclass, field

@@ -3,8 +3,6 @@
 The queue may share its prefix with other keys, which it must leave alone, and with Go's recipe.
 """
 
-from __future__ import annotations
-
 from contextlib import suppress
 from dataclasses import dataclass, field
 from functools import partial

@@ -1,7 +1,5 @@
 """Each period of a schedule runs at most once, never early, and never during another run."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from dataclasses import dataclass
 from functools import partial

@@ -1,7 +1,5 @@
 """Semaphores and read-write locks admit holders in the order of arrival, and never too many."""
 
-from __future__ import annotations
-
 from abc import abstractmethod
 from contextlib import AbstractAsyncContextManager
 from functools import partial

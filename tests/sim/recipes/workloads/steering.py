@@ -4,8 +4,6 @@ The model orders runs and calls by revisions.  A run's revision is that of its c
 key `run.key` under the run's lease.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from contextlib import contextmanager
 from dataclasses import dataclass

@@ -1,7 +1,5 @@
 """An STM reads one revision, and commits once, only if nothing that it has read has changed."""
 
-from __future__ import annotations
-
 from contextlib import suppress
 from dataclasses import dataclass, field
 from functools import partial
@@ -65,7 +63,7 @@ class STM(Workload):
             result = await program.client.stm(function, isolation=isolation)
         except MaybeApplied:
             return
-        except (EtcdError, JobFailed):
+        except EtcdError, JobFailed:
             attempts[-1].commits = (0,)
             raise
         self.uses += 1

@@ -1,7 +1,5 @@
 """A server that says what the test tells it to, and reads with h2 what the client says."""
 
-from __future__ import annotations
-
 import random
 from collections import deque
 from collections.abc import AsyncIterator

@@ -1,7 +1,5 @@
 """What an answer means to a call does not depend on how the network has cut it."""
 
-from __future__ import annotations
-
 import gzip
 import random
 from collections.abc import Callable, Iterable

@@ -1,7 +1,5 @@
 """The client's calls, and what servers answer."""
 
-from __future__ import annotations
-
 import gzip
 
 import pytest

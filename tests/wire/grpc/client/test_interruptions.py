@@ -1,7 +1,5 @@
 """Calls that end before their answer: by time, by the caller, or with their connection."""
 
-from __future__ import annotations
-
 import pytest
 import trio
 import trio.testing

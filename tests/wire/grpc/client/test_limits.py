@@ -1,7 +1,5 @@
 """How much the client sends and takes, and how a channel ends."""
 
-from __future__ import annotations
-
 import h2.settings
 import pytest
 import trio

@@ -1,7 +1,5 @@
 """Long messages in slices: however their bytes come, the slices add up to them."""
 
-from __future__ import annotations
-
 import random
 
 import pytest

@@ -1,7 +1,5 @@
 """Servers that go away, or are not there."""
 
-from __future__ import annotations
-
 import itertools
 import random
 

@@ -1,7 +1,5 @@
 """How much a client puts into a stream whose server takes nothing."""
 
-from __future__ import annotations
-
 import trio
 import trio.testing
 

@@ -1,7 +1,5 @@
 """Connections whose server has fallen silent, which pings find out."""
 
-from __future__ import annotations
-
 import pytest
 import trio
 import trio.testing

@@ -1,7 +1,5 @@
 """Generates frames from a client, and records what the server does with them."""
 
-from __future__ import annotations
-
 import random
 
 import hpack

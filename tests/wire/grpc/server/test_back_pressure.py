@@ -1,7 +1,5 @@
 """Calls that wait for their connection's backlog, and what is served meanwhile."""
 
-from __future__ import annotations
-
 import pytest
 import trio
 

@@ -1,7 +1,5 @@
 """The pings by which grpc-go measures a connection are all answered, but rarely."""
 
-from __future__ import annotations
-
 import pytest
 import trio
 from hyperframe.frame import PingFrame

@@ -1,7 +1,5 @@
 """Real clients against the server: grpcio (C core), etcdctl (grpc-go), h2load (nghttp2)."""
 
-from __future__ import annotations
-
 import queue
 import subprocess
 from collections.abc import AsyncIterator, Callable

@@ -1,7 +1,5 @@
 """A connection's life beside its calls: windows, header tables, pings, draining, writes."""
 
-from __future__ import annotations
-
 import pytest
 import trio
 import trio.testing

@@ -4,8 +4,6 @@ Both get the same requests, messages and cancellations, send the same on every s
 connection with the same code.  A failure prints its seed and the bytes.
 """
 
-from __future__ import annotations
-
 import random
 from collections.abc import Iterator
 

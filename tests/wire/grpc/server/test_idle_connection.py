@@ -1,7 +1,5 @@
 """Many connections at once: what each costs, and how much is done for them in one pass."""
 
-from __future__ import annotations
-
 import gc
 import socket
 import sys

@@ -1,7 +1,5 @@
 """Many large requests at a time: they wait for each other, and none is refused."""
 
-from __future__ import annotations
-
 from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager
 from typing import Any

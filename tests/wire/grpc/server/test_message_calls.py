@@ -1,7 +1,5 @@
 """Streams whose messages are calls of a batch handler, with a task and without."""
 
-from __future__ import annotations
-
 import pytest
 import trio
 from hyperframe.frame import DataFrame, GoAwayFrame

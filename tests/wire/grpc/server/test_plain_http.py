@@ -1,7 +1,5 @@
 """HTTP over HTTP/2 that is not gRPC."""
 
-from __future__ import annotations
-
 import pytest
 import trio
 from h2.errors import ErrorCodes as E

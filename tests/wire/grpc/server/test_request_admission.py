@@ -1,7 +1,5 @@
 """The admission of large requests on many connections, stepped by hand."""
 
-from __future__ import annotations
-
 from trioetcd.wire.back_pressure.backlog import Backlogs
 from trioetcd.wire.back_pressure.request_limits import ADMITTED_BYTES, BUSY_PART
 from trioetcd.wire.grpc.server.request_admission import RequestAdmission

@@ -1,7 +1,5 @@
 """What a gRPC client gets from the server: answers, refusals, deadlines, cancellation, counts."""
 
-from __future__ import annotations
-
 import gzip
 
 import pytest

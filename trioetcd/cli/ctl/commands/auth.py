@@ -3,8 +3,6 @@
 Source: etcd etcdctl/ctlv3/command/{auth,user,role}_command.go.
 """
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from contextlib import suppress
 from typing import TYPE_CHECKING

@@ -3,8 +3,6 @@
 Source: etcd etcdctl/ctlv3/command/{check,util}.go.
 """
 
-from __future__ import annotations
-
 import signal
 from collections.abc import AsyncIterator, Callable
 from contextlib import AbstractAsyncContextManager, asynccontextmanager

@@ -3,8 +3,6 @@
 Source: etcd etcdctl/ctlv3/command/ep_command.go, printer.go.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Sequence
 from dataclasses import dataclass
 from functools import partial

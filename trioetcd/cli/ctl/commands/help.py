@@ -1,7 +1,5 @@
 """options, version: describe the program."""
 
-from __future__ import annotations
-
 from trioetcd.cli.ctl.command import Command, Invocation
 from trioetcd.cli.ctl.flags import GLOBAL
 from trioetcd.cli.pflag import usage

@@ -3,8 +3,6 @@
 Source: etcd etcdctl/ctlv3/command/{put,get,del,compaction}_command.go.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Sequence
 from contextlib import suppress

@@ -3,8 +3,6 @@
 Source: etcd etcdctl/ctlv3/command/lease_command.go, client/v3/lease.go (the answers' shapes).
 """
 
-from __future__ import annotations
-
 from base64 import b64encode
 from typing import Any
 

@@ -3,8 +3,6 @@
 Source: etcd etcdctl/ctlv3/command/{lock,elect}_command.go, client/v3/concurrency/election.go.
 """
 
-from __future__ import annotations
-
 import signal
 from collections.abc import Awaitable, Callable, Sequence
 from contextlib import suppress

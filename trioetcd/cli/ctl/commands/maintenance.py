@@ -3,8 +3,6 @@
 Source: etcd etcdctl/ctlv3/command/{alarm,defrag,move_leader,downgrade}_command.go.
 """
 
-from __future__ import annotations
-
 import trio
 
 from trioetcd.cli.ctl.arguments import BY_NAME, BadNumber, find_member

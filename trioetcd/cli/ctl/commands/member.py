@@ -3,8 +3,6 @@
 Source: etcd etcdctl/ctlv3/command/member_command.go.
 """
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from typing import TYPE_CHECKING, Any, TypeVar
 

@@ -5,8 +5,6 @@ keys and they are written in order.
 Source: etcd client/v3/mirror/syncer.go, etcdctl/ctlv3/command/make_mirror_command.go.
 """
 
-from __future__ import annotations
-
 from collections.abc import Awaitable, Callable, Iterator, Sequence
 from contextlib import suppress
 from dataclasses import dataclass

@@ -3,8 +3,6 @@
 Source: etcd etcdctl/ctlv3/command/snapshot_command.go, client/v3/snapshot/v3_snapshot.go.
 """
 
-from __future__ import annotations
-
 from contextlib import closing
 from math import inf
 

@@ -3,8 +3,6 @@
 Source: etcd etcdctl/ctlv3/command/txn_command.go, util.go (Argify).
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Callable, Iterator, Sequence
 from functools import partial
@@ -135,7 +133,7 @@ def parse_operation(line: str, stderr: BinaryIO) -> etcdserverpb.RequestOp:
                 parsed = parse_flags(DEL_FLAGS, rest)
                 gone = delete_request(parsed, parsed.all_arguments)
                 return etcdserverpb.RequestOp(request_delete_range=gone)
-    except (BadFlags, HelpAsked):
+    except BadFlags, HelpAsked:
         pass
     raise CommandFailed(f"invalid txn request: {line}", Exit.INVALID_INPUT)
 

@@ -3,8 +3,6 @@
 Source: etcd etcdctl/ctlv3/command/watch_command.go.
 """
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from dataclasses import dataclass
 

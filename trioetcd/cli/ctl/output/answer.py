@@ -1,7 +1,5 @@
 """Answer: the result of a command, and its form in each output format."""
 
-from __future__ import annotations
-
 import json
 from collections.abc import Callable
 from dataclasses import dataclass

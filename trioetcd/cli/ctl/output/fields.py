@@ -3,8 +3,6 @@
 Source: etcd etcdctl/ctlv3/command/printer_fields.go.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 from dataclasses import dataclass
 from typing import Any

@@ -5,8 +5,6 @@ are JSON numbers, and a oneof is an object of its own.
 Source: etcd api/etcdserverpb/rpc.pb.go (the structs' json tags).
 """
 
-from __future__ import annotations
-
 from base64 import b64encode
 from typing import TYPE_CHECKING, Any
 

@@ -3,8 +3,6 @@
 Source: etcd etcdctl/ctlv3/command/printer_simple.go, printer.go.
 """
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 
 from trioetcd.wire.pb import authpb, etcdserverpb, mvccpb

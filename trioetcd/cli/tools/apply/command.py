@@ -1,7 +1,5 @@
 """apply: shows how a cluster differs from a file, asks, and makes the changes."""
 
-from __future__ import annotations
-
 from base64 import b64encode
 from functools import partial
 from typing import Any

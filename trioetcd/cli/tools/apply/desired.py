@@ -13,8 +13,6 @@ quotas:
   shop/: {bytes: 10MiB}
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Iterator
 from dataclasses import dataclass
 from typing import NamedTuple, get_args

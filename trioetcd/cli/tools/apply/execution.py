@@ -3,8 +3,6 @@
 A change of roles or users ends a JSON Web Token.  The session's client then logs in again.
 """
 
-from __future__ import annotations
-
 import secrets
 from collections.abc import Sequence
 from contextlib import suppress

@@ -1,7 +1,5 @@
 """Reads YAML as nodes, which keep each value's text as it was typed, and its line.  Pure."""
 
-from __future__ import annotations
-
 import json
 import re
 from collections.abc import Iterator, Sequence

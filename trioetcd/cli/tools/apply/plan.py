@@ -11,8 +11,6 @@ applications working at each moment:
 A plan depends only on the file and the cluster, so a run that was interrupted can be repeated.
 """
 
-from __future__ import annotations
-
 import hashlib
 from collections import Counter, defaultdict
 from collections.abc import Mapping, Sequence, Set

@@ -22,8 +22,6 @@ A *step* is one line of a finding's remedy.  It is either a command, or a commen
 `#` and may mention commands.
 """
 
-from __future__ import annotations
-
 import re
 import shlex
 import shutil

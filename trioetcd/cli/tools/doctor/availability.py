@@ -3,8 +3,6 @@
 Such a member fails many other checks too, so those examine only the members `in_service`.
 """
 
-from __future__ import annotations
-
 import shlex
 from collections.abc import Iterator
 from dataclasses import replace

@@ -1,7 +1,5 @@
 """Findings about the continuous backup, from the members' metrics."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 
 from trioetcd.cli.ctl.prometheus import Samples

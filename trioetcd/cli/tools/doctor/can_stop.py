@@ -14,8 +14,6 @@ the operator can move the leadership: the entries of the new leader are evidence
 Nothing is reserved: two callers can get a yes for different members at the same time.
 """
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Iterator
 from dataclasses import dataclass, replace

@@ -4,8 +4,6 @@ The metrics tell whether a member has such clients.  Only then is it asked for t
 needs the role root.  Without the names, the finding remains.
 """
 
-from __future__ import annotations
-
 from collections import defaultdict
 from collections.abc import Iterator, Mapping
 from dataclasses import dataclass

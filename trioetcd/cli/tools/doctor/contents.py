@@ -1,7 +1,5 @@
 """What fills a database, as `du` measures it: the share of its history, and its largest parts."""
 
-from __future__ import annotations
-
 import json
 from contextlib import suppress
 from typing import NamedTuple

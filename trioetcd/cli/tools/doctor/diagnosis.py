@@ -4,8 +4,6 @@ Pure: facts in, findings out.  Each cause has one finding, and its consequences 
 The advice is that of the manual, whose procedures it names.
 """
 
-from __future__ import annotations
-
 import datetime
 from collections import Counter
 from collections.abc import Callable, Iterator

@@ -5,8 +5,6 @@ Compaction frees old revisions, and defragmentation returns free pages to the di
 and the finding says so.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from typing import NamedTuple
 

@@ -1,7 +1,5 @@
 """doctor: examines a cluster, and shows what is wrong and which commands repair it."""
 
-from __future__ import annotations
-
 import datetime
 import shlex
 from dataclasses import replace

@@ -1,7 +1,5 @@
 """Finding, and helpers for the text of findings."""
 
-from __future__ import annotations
-
 import re
 from collections import Counter
 from collections.abc import Sequence

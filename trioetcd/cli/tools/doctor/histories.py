@@ -1,7 +1,5 @@
 """Findings about members whose log is incomplete, or of another history."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 
 from trioetcd.cli.ctl.reasons import Cause, cause_of

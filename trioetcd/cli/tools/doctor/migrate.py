@@ -4,8 +4,6 @@ It reports the findings of `doctor`, and adds those that only matter for a migra
 nothing: it reads the members' status, their HTTP endpoints, and the flags that it is given.
 """
 
-from __future__ import annotations
-
 import datetime
 import json
 import shlex
@@ -61,7 +59,7 @@ def has_v2_keys(page: bytes) -> bool:
     try:
         shown = json.loads(page)
         return bool(shown["node"].get("nodes"))
-    except (ValueError, KeyError, TypeError, AttributeError):
+    except ValueError, KeyError, TypeError, AttributeError:
         return False
 
 
@@ -275,7 +273,7 @@ def _flags(words: list[str]) -> list[Finding]:
     except (ConfigError, UsageError) as error:
         fix = ("# start trioetcd without it, or with another value: trioetcd serve --help",)
         return [Finding(Severity.CRITICAL, "trioetcd does not accept these flags", str(error), fix)]
-    except (HelpAsked, VersionAsked):
+    except HelpAsked, VersionAsked:
         return []
     remarks = [
         Finding(Severity.ADVICE, one.message, ", ".join(map(str, one.fields.values())) or shown)

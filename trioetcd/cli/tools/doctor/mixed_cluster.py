@@ -1,7 +1,5 @@
 """Findings about a cluster in which some members run etcd, and others trioetcd."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 
 from trioetcd.cli.ctl.programs import programs

@@ -1,7 +1,5 @@
 """Findings about members that other members cannot reach at their peer URLs."""
 
-from __future__ import annotations
-
 import shlex
 from collections.abc import Iterator
 from itertools import product

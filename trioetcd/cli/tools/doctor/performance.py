@@ -6,8 +6,6 @@ about what has changed since `MemberFacts.earlier`.
 The limits are those of the alert rules in deploy/monitoring.
 """
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Iterator
 from itertools import filterfalse

@@ -3,8 +3,6 @@
 Pure.  The user has named neither a prefix nor a separator, so both are guessed.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterable, Iterator
 from dataclasses import dataclass, field

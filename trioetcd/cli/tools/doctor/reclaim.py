@@ -12,8 +12,6 @@ these ways:
 A member is *aside* while it has stopped writing for lack of disk space.  It applies no compaction.
 """
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from contextlib import suppress
 from dataclasses import dataclass, field

@@ -1,7 +1,5 @@
 """Findings about other machines that members refuse until an operator acts."""
 
-from __future__ import annotations
-
 import shlex
 from collections.abc import Iterator
 from typing import NamedTuple

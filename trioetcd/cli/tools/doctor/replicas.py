@@ -1,7 +1,5 @@
 """Findings about read replicas.  None is critical, since the cluster depends on no replica."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 
 from trioetcd.cli.ctl.reasons import Cause, cause_of

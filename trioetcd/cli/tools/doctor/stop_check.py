@@ -1,7 +1,5 @@
 """doctor --can-stop: gathers the facts for `can_stop.decide`, and prints its verdict."""
 
-from __future__ import annotations
-
 from trioetcd.cli.ctl.output.answer import own_answer
 from trioetcd.cli.ctl.session import Session
 from trioetcd.cli.errors import CommandFailed, Exit, Misused

@@ -1,7 +1,5 @@
 """Findings about members that respond and know a leader, and yet complete no write."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 
 from trioetcd.cli.tools.doctor import disk_space

@@ -1,7 +1,5 @@
 """Asks voters which other voters they reach.  `can_stop.link` judges their responses."""
 
-from __future__ import annotations
-
 from contextlib import suppress
 from functools import partial
 

@@ -1,7 +1,5 @@
 """du: shows what fills the database of a running cluster."""
 
-from __future__ import annotations
-
 import os
 
 from trioetcd.cli.ctl.command import Command, Invocation

@@ -8,8 +8,6 @@ A long history is not replayed.  For every thousand revisions of a watch, etcd r
 into memory, and blocks writes meanwhile (etcd server/storage/mvcc/watchable_store.go).
 """
 
-from __future__ import annotations
-
 import json
 import os.path
 from collections.abc import AsyncIterator, Callable, Iterator
@@ -133,7 +131,7 @@ class _Meter:
         try:
             if await self._from_watch(database):
                 return Measurement(self.tally, database)
-        except (Compacted, WatchCompacted):
+        except Compacted, WatchCompacted:
             why = "it was compacted while it was being read"
         except NoLedger as error:
             why = error.text

@@ -5,8 +5,6 @@ file is detected.  Keys and values are text if they are UTF-8, otherwise base64 
 name.  A deletion, in a file of changes, has no value.
 """
 
-from __future__ import annotations
-
 import base64
 import json
 import re

@@ -6,8 +6,6 @@ beginning.  Keys that no import wrote belong to other programs: they are overwri
 if a flag says so.  `ImportRecord` tells them apart.
 """
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import (
     AsyncIterator,
@@ -349,7 +347,7 @@ async def _recording(notes: ImportNotes) -> AsyncIterator[None]:
         yield
         if may_save and notes.record.needs_review:
             notes.record.review(await _unrecorded(notes.session, notes.record))
-    except (CommandFailed, EtcdError):
+    except CommandFailed, EtcdError:
         with suppress(CommandFailed, EtcdError):  # the first error is the one to report
             await notes.save_record()
         raise

@@ -5,8 +5,6 @@ for binary data.  A prefix that such a release has imported keeps those names, s
 can still continue its imports.
 """
 
-from __future__ import annotations
-
 from contextlib import suppress
 from dataclasses import dataclass
 from itertools import pairwise

@@ -5,8 +5,6 @@ prefix is a set of the target's revisions, stored as ranges.  When in doubt, the
 revision: the next import then asks for --force, and loses nothing.
 """
 
-from __future__ import annotations
-
 from bisect import bisect_left, bisect_right
 from collections import Counter
 from collections.abc import Callable, Iterable

@@ -1,7 +1,5 @@
 """Reads and steers the queues and schedules of a namespace, for the commands and the web page."""
 
-from __future__ import annotations
-
 from collections.abc import AsyncIterator, Awaitable, Callable
 from contextlib import asynccontextmanager, suppress
 from typing import TypeAlias

@@ -3,8 +3,6 @@
 The figures come from the store, and not from the workers, which may all be down.
 """
 
-from __future__ import annotations
-
 import signal
 from collections.abc import Awaitable, Callable, Sequence
 from contextlib import suppress

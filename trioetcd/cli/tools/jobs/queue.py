@@ -1,7 +1,5 @@
 """queue: lists queues, adds items, and shows, requeues or discards their dead letters."""
 
-from __future__ import annotations
-
 import sys
 from dataclasses import asdict
 from functools import partial

@@ -1,7 +1,5 @@
 """schedule: lists schedules with their last runs, and pauses, resumes or starts them."""
 
-from __future__ import annotations
-
 from dataclasses import asdict
 from functools import partial
 from textwrap import indent
@@ -110,7 +108,7 @@ def _runs_table(runs: tuple[RunRecord, ...]) -> Table:
 def _time(seconds: float | None, otherwise: str = "-") -> str:
     try:
         return otherwise if seconds is None else format_time(seconds)
-    except (ValueError, OverflowError, OSError):  # from a worker's `clock` that is far off
+    except ValueError, OverflowError, OSError:  # from a worker's `clock` that is far off
         return f"{seconds:g} s after 1970"
 
 

@@ -1,7 +1,5 @@
 """actors: shows the tree of a member's running actors."""
 
-from __future__ import annotations
-
 import json
 
 import trio

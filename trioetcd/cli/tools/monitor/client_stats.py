@@ -1,7 +1,5 @@
 """The heaviest clients of a member, from its /debug/clients, for `top`, `doctor` and the page."""
 
-from __future__ import annotations
-
 import json
 from dataclasses import dataclass, fields
 
@@ -49,5 +47,5 @@ async def clients_of(session: Session, endpoint: str) -> list[ClientStats]:
     try:
         names = [field.name for field in fields(ClientStats)]
         return [ClientStats(*(one[name] for name in names)) for one in json.loads(page.body)]
-    except (ValueError, KeyError, TypeError):
+    except ValueError, KeyError, TypeError:
         raise CommandFailed(f"{PATH} has no list of clients (status {page.status})") from None

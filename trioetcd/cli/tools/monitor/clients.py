@@ -1,7 +1,5 @@
 """clients: shows who is connected to each member, and who was recently rejected."""
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Iterator, Sequence
 from dataclasses import dataclass

@@ -14,8 +14,6 @@ Each error is a text for people, and is empty if there is none.  To act on an er
 `cause_of`, which returns a constant such as `Cause.DISK_FULL`.
 """
 
-from __future__ import annotations
-
 from dataclasses import dataclass, field, replace
 from enum import Enum, auto
 

@@ -8,8 +8,6 @@ A member that was bootstrapped or restored without the others has *another histo
 right, but its status cannot be compared with the others', so it is recorded as an error.
 """
 
-from __future__ import annotations
-
 from contextlib import suppress
 from dataclasses import replace
 from functools import partial

@@ -1,7 +1,5 @@
 """A plain HTTP/1.1 server for the commands that serve something: the web page and metrics."""
 
-from __future__ import annotations
-
 from collections.abc import AsyncIterator, Awaitable, Callable
 from contextlib import asynccontextmanager
 

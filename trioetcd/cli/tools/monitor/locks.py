@@ -5,8 +5,6 @@ all locks are found by the keys of the leases.
 Source: etcd client/v3/concurrency/mutex.go, election.go.
 """
 
-from __future__ import annotations
-
 import json
 from collections.abc import Iterable, Mapping
 from contextlib import suppress

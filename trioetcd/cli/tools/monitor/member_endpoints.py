@@ -4,8 +4,6 @@ An endpoint may be a load balancer or a gRPC proxy.  So a response counts for a 
 carries the member's ID, and an error counts only at an endpoint that leads to no other member.
 """
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Mapping
 from contextlib import suppress

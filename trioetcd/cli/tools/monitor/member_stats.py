@@ -1,7 +1,5 @@
 """Statistics of each member, from its status and its metrics, for `top` and the web page."""
 
-from __future__ import annotations
-
 from dataclasses import asdict, dataclass, replace
 from typing import Any
 

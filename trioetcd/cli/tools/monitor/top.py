@@ -1,7 +1,5 @@
 """top: shows the members of a cluster, their progress and their latencies."""
 
-from __future__ import annotations
-
 from dataclasses import asdict
 from typing import Any
 

@@ -4,8 +4,6 @@ The cluster has no list of namespaces, so they are found by a search of a limite
 A check that could not run, or has not seen everything, says so in the report.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterator
 from contextlib import contextmanager

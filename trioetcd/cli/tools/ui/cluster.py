@@ -1,7 +1,5 @@
 """Cluster: a cluster that the page shows, with its client and its cache."""
 
-from __future__ import annotations
-
 from collections import OrderedDict
 from contextlib import AsyncExitStack
 from dataclasses import dataclass, field, replace

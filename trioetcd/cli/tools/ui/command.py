@@ -1,7 +1,5 @@
 """ui: serves a web page about clusters to browsers on this machine."""
 
-from __future__ import annotations
-
 import secrets
 import signal
 import webbrowser

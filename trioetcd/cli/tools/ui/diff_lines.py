@@ -4,8 +4,6 @@ A value of 10 MB may be a single line, so only a part of a long line is shown.  
 shortly before the place where the line differs from the most similar changed line.
 """
 
-from __future__ import annotations
-
 from itertools import pairwise
 from os.path import commonprefix
 

@@ -1,7 +1,5 @@
 """What a failed request means: which right is missing, and what has become of a change."""
 
-from __future__ import annotations
-
 from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager
 from http import HTTPStatus

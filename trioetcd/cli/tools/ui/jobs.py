@@ -1,7 +1,5 @@
 """Reads and steers queues and schedules."""
 
-from __future__ import annotations
-
 from dataclasses import asdict
 from http import HTTPStatus
 

@@ -4,8 +4,6 @@ Listing the tree skips a folder by starting the next read after its last possibl
 of keys in the folder is the difference of the two responses' counts.
 """
 
-from __future__ import annotations
-
 import re
 import unicodedata
 from dataclasses import dataclass

@@ -1,7 +1,5 @@
 """Reads leases, and the locks, semaphores and elections that use them."""
 
-from __future__ import annotations
-
 from trioetcd.cli.ctl.endpoints import list_leases
 from trioetcd.cli.tools.monitor.locks import places, read_holders, read_leases, read_locks
 from trioetcd.cli.tools.ui.cluster import Cluster

@@ -4,8 +4,6 @@
 bisection.
 """
 
-from __future__ import annotations
-
 import json
 from http import HTTPStatus
 

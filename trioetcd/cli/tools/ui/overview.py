@@ -4,8 +4,6 @@ One task polls the cluster for all open pages, and rarely while no page is open.
 applications, whose reads wait for a quorum and must not delay the news that it is lost.
 """
 
-from __future__ import annotations
-
 from collections import deque
 from contextlib import suppress
 from dataclasses import asdict

@@ -6,8 +6,6 @@ are percent-encoded bytes.  Ids of leases and members are hexadecimal text, sinc
 exact integers of JavaScript.
 """
 
-from __future__ import annotations
-
 import json
 import re
 from collections.abc import Awaitable, Callable, Mapping

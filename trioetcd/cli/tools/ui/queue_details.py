@@ -1,7 +1,5 @@
 """What the page shows of one queue besides its counts: whether it is in use, and its retries."""
 
-from __future__ import annotations
-
 from trioetcd.cli.tools.ui.protocol import JSONObject, text_of
 from trioetcd.client import Client, QueueStatus
 from trioetcd.client.recipes.queue.census import read_keys

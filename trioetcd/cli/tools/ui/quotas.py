@@ -1,7 +1,5 @@
 """Reads, sets and removes quotas per prefix."""
 
-from __future__ import annotations
-
 from dataclasses import asdict
 from http import HTTPStatus
 

@@ -7,8 +7,6 @@ through a tunnel the browser sees another one.
 Source: RFC 6454 (Origin), RFC 6265bis (SameSite), W3C Fetch Metadata (Sec-Fetch-Site).
 """
 
-from __future__ import annotations
-
 from dataclasses import dataclass
 from hashlib import sha256
 from hmac import compare_digest

@@ -1,7 +1,5 @@
 """Decides whether a schedule is in trouble, for both the overview and the view of schedules."""
 
-from __future__ import annotations
-
 from trioetcd.client import ScheduleStatus
 from trioetcd.client.recipes.clock import MILLISECONDS, wall_clock
 from trioetcd.client.recipes.schedule.records import FAILED, INTERRUPTED, RUNNING, SKIPPED
@@ -37,6 +35,6 @@ def unattended_seconds(status: ScheduleStatus) -> float:
     try:
         table = Times(status.every, status.offset, status.cron, status.timezone).timetable()
         due = table.following(round(ended * MILLISECONDS)) / MILLISECONDS
-    except (ValueError, OverflowError):  # from a worker's clock that is far off
+    except ValueError, OverflowError:  # from a worker's clock that is far off
         return 0.0
     return min(max(0.0, wall_clock() - due), status.overdue)

@@ -1,7 +1,5 @@
 """HTTP server of the page: files for all on this machine, cluster data for the session only."""
 
-from __future__ import annotations
-
 from collections.abc import AsyncIterator, Awaitable, Callable, Mapping, Sequence
 from contextlib import asynccontextmanager, suppress
 from functools import partial

@@ -1,7 +1,5 @@
 """Measures what fills the database for the page, as `ctl du` does."""
 
-from __future__ import annotations
-
 from dataclasses import asdict
 
 import trio

@@ -5,8 +5,6 @@ the document names them all.  Its links contain the server's edition, which is n
 So browsers may cache the files, and never use those of another server at the same port.
 """
 
-from __future__ import annotations
-
 import os.path
 import posixpath
 import re

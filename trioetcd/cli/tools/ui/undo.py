@@ -1,7 +1,5 @@
 """Undo for the page: shows a plan, and makes the same plan again when it is confirmed."""
 
-from __future__ import annotations
-
 from contextlib import closing
 from http import HTTPStatus
 

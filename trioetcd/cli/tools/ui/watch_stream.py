@@ -3,8 +3,6 @@
 A watch waits through an outage in silence, so a small read tells whether the cluster still serves.
 """
 
-from __future__ import annotations
-
 import json
 from contextlib import suppress
 from dataclasses import dataclass

@@ -1,7 +1,5 @@
 """undo: shows what differs from an earlier moment, asks, and writes it back."""
 
-from __future__ import annotations
-
 from base64 import b64encode
 from collections import Counter
 from collections.abc import AsyncIterator

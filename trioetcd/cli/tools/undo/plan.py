@@ -4,8 +4,6 @@ A plan holds all values that it writes, so a compaction cannot stop it half way.
 have their old value and lease are not in it, so an interrupted undo can be repeated.
 """
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import AsyncIterator, Callable, Iterator, Mapping, Sequence
 from contextlib import suppress

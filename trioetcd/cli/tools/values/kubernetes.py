@@ -8,8 +8,6 @@ Source: apimachinery pkg/runtime/serializer/protobuf/protobuf.go (k8s.io/api and
 under the Apache License 2.0).
 """
 
-from __future__ import annotations
-
 import json
 import os.path
 import struct

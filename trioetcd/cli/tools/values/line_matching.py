@@ -8,8 +8,6 @@ longer difference than necessary, but never a wrong one.
 Sources: Bram Cohen's patience diff; the greedy algorithm of Eugene Myers (Algorithmica, 1986).
 """
 
-from __future__ import annotations
-
 from bisect import bisect_left
 from collections import Counter
 from collections.abc import Iterator, Sequence

@@ -3,8 +3,6 @@
 Text and hex are made from the requested piece only, however long the value is.
 """
 
-from __future__ import annotations
-
 import json
 import re
 from collections.abc import Iterator
@@ -69,7 +67,7 @@ def _whole(value: bytes, view: str) -> str:
         return value.decode(errors="backslashreplace")
     try:
         return to_yaml(value) if view == "yaml" else indented(value.decode())
-    except (Undecodable, UnicodeDecodeError):
+    except Undecodable, UnicodeDecodeError:
         return value.decode(errors="backslashreplace")
 
 
@@ -94,7 +92,7 @@ def _is_json(text: str) -> bool:
         return False
     try:
         json.loads(text, parse_int=str, parse_float=str)
-    except (ValueError, RecursionError):
+    except ValueError, RecursionError:
         return False
     return True
 

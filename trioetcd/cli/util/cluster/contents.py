@@ -4,8 +4,6 @@ Pure but for random keys, and for the units, which are read from the package.
 docs/reference/setup.md describes the result.
 """
 
-from __future__ import annotations
-
 import datetime
 import json
 from collections.abc import Mapping, Sequence

@@ -4,8 +4,6 @@ Both first write all files into a temporary folder, and then rename them into pl
 or a signal, the directory is as it was.
 """
 
-from __future__ import annotations
-
 import datetime
 import os
 import secrets

@@ -5,8 +5,6 @@ the machine as it was.  The settings are written last, and files that already ha
 contents are accepted, so the command can also be repeated after a power cut.
 """
 
-from __future__ import annotations
-
 import datetime
 import http.client
 import os

@@ -3,8 +3,6 @@
 Pure: no name is looked up, because the machines need not exist yet.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterable, Sequence
 from ipaddress import IPv4Address, IPv6Address, ip_address

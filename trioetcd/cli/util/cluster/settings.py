@@ -3,8 +3,6 @@
 A member's file has a part of its own, followed by the settings that all members share.  Pure.
 """
 
-from __future__ import annotations
-
 import posixpath
 import re
 import shlex

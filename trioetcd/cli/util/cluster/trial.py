@@ -4,8 +4,6 @@
 obstacle, and then exits with status 1.  It contacts no other member.
 """
 
-from __future__ import annotations
-
 import os
 import sys
 from collections.abc import Mapping, Sequence

@@ -1,7 +1,5 @@
 """backup list, backup verify, backup restore: the archive that `serve --backup-to` writes."""
 
-from __future__ import annotations
-
 import json
 import math
 import os.path

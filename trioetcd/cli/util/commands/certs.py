@@ -1,7 +1,5 @@
 """certs init, node, client, renew, show, check: a private CA and its certificates."""
 
-from __future__ import annotations
-
 import datetime
 import json
 import os

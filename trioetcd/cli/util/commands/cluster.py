@@ -1,7 +1,5 @@
 """cluster init, add, install: a secured cluster under systemd, from one folder for each machine."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from pathlib import Path
 

@@ -3,8 +3,6 @@
 Source: etcd etcdutl/etcdutl/defrag_command.go, hashkv_command.go, printer.go.
 """
 
-from __future__ import annotations
-
 import json
 import sys
 import time

@@ -1,7 +1,5 @@
 """du: shows what fills a snapshot file or the database of a stopped member."""
 
-from __future__ import annotations
-
 import json
 import os.path
 from collections.abc import Iterator

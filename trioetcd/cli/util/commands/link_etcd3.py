@@ -1,7 +1,5 @@
 """link-etcd3: lets installed programs import `trioetcd.compat.etcd3` as `etcd3`."""
 
-from __future__ import annotations
-
 import os
 import sys
 import sysconfig

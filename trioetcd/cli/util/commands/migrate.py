@@ -5,8 +5,6 @@ the data are converted as by a snapshot: keys, revisions, leases, users and role
 new cluster.  That includes the writes that are only in the log; see `log_tail.py`.
 """
 
-from __future__ import annotations
-
 import shutil
 import sys
 from collections.abc import Generator, Iterator

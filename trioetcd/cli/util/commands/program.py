@@ -1,7 +1,5 @@
 """version, link: commands about the program itself."""
 
-from __future__ import annotations
-
 import os
 import sys
 import sysconfig

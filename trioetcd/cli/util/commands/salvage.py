@@ -1,7 +1,5 @@
 """salvage: saves what is readable of a damaged member as a snapshot, and says what is in doubt."""
 
-from __future__ import annotations
-
 import errno
 import json
 import os.path

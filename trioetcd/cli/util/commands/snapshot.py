@@ -3,8 +3,6 @@
 Source: etcd etcdutl/etcdutl/snapshot_command.go, printer.go.
 """
 
-from __future__ import annotations
-
 import json
 import shutil
 import sys

@@ -1,7 +1,5 @@
 """verify: checks that a member's database agrees with its log."""
 
-from __future__ import annotations
-
 import json
 from contextlib import closing
 

@@ -3,8 +3,6 @@
 Source: etcd tools/etcd-dump-logs (main.go, etcd-dump-log.go).
 """
 
-from __future__ import annotations
-
 import json
 from collections import Counter
 from collections.abc import Iterator

@@ -5,8 +5,6 @@ that cannot have an item, and the rest of a *run*, such as all `~seq-` keys, onc
 has consisted of items.  So its cost grows neither with a backlog nor with a nested queue.
 """
 
-from __future__ import annotations
-
 from collections.abc import Awaitable, Callable, Sequence
 from contextlib import suppress
 from dataclasses import dataclass, field

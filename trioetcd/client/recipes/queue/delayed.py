@@ -9,8 +9,6 @@ their targets, and reads a page at each of them in one transaction.  The targets
 into *spans*, all of which are read.  Outdated targets therefore cost time, but hide no item.
 """
 
-from __future__ import annotations
-
 from collections import deque
 from collections.abc import Sequence
 from itertools import islice, pairwise

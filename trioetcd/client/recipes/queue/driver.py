@@ -1,7 +1,5 @@
 """Does the I/O that a `Consumer` asks for.  It decides nothing about the queue."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from contextlib import suppress
 from functools import partial

@@ -6,8 +6,6 @@ of that read exists.  It is therefore enough to watch one item, and to read agai
 The last item usually goes last, so a backlog of any length takes only a few requests.
 """
 
-from __future__ import annotations
-
 from functools import partial
 
 import trio

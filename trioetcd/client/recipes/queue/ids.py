@@ -5,8 +5,6 @@ item is therefore under that key, or has moved back to its original key.  Worker
 may move or remove an item without updating the id, and only then are the delayed items searched.
 """
 
-from __future__ import annotations
-
 from hashlib import sha256
 from typing import NamedTuple
 from uuid import UUID

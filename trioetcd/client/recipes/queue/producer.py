@@ -1,12 +1,11 @@
 """Adds items to a queue.  A put first reads, to choose the item's key, and then writes."""
 
-from __future__ import annotations
-
 import random
 import re
 from collections import deque
 from collections.abc import Iterator, Sequence
 from contextlib import suppress
+from datetime import timedelta
 from typing import TYPE_CHECKING, NamedTuple
 
 from trioetcd.client.base import BaseClient
@@ -34,7 +33,6 @@ from trioetcd.wire.errors import EtcdError, PermissionDenied, RequestTooLarge
 from trioetcd.wire.grpc.client.failures import Fate, classify
 
 if TYPE_CHECKING:
-    from datetime import timedelta
     from uuid import UUID
 
 PUT_BATCH = 120  # items in one transaction, of the 128 operations that etcd allows

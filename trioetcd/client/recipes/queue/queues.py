@@ -12,14 +12,13 @@ do not know `take`, and may remove a value that a worker has taken.
 Source: etcd client/v3/experimental/recipes/queue.go, priority_queue.go, key.go.
 """
 
-from __future__ import annotations
-
 import random
 from collections.abc import Callable, Iterable, Sequence
 from contextlib import (
     AbstractAsyncContextManager,
     AbstractContextManager,
 )
+from datetime import timedelta
 from functools import partial
 from math import inf
 from typing import TYPE_CHECKING, ClassVar
@@ -52,7 +51,6 @@ from trioetcd.client.values import Data, Value, prefix_end, to_bytes, to_seconds
 from trioetcd.wire.errors import EtcdError
 
 if TYPE_CHECKING:
-    from datetime import timedelta
     from uuid import UUID
 
 DEFAULT_TTL = 30  # seconds after which a crashed worker's item goes to another worker
@@ -185,7 +183,7 @@ class _Queue:
             )
         )
 
-    async def cancel(self, id: Data | int | UUID) -> bool:
+    async def cancel(self, id: "Data | int | UUID") -> bool:
         """Remove the waiting or delayed item that was put with this id, and return whether it did.
 
         The result is False if the item is running, has finished or has become a dead letter.  An id
@@ -301,7 +299,7 @@ class Queue(_Queue):
         value: Value,
         *,
         delay: float | timedelta = 0,
-        id: Data | int | UUID | None = None,
+        id: "Data | int | UUID | None" = None,
         remember: float | timedelta = 0,
     ) -> bool:
         """Add an item at the end of the queue, and return whether it was added.
@@ -343,7 +341,7 @@ class Queue(_Queue):
         value: Value,
         *,
         delay: float | timedelta = 0,
-        id: Data | int | UUID | None = None,
+        id: "Data | int | UUID | None" = None,
         remember: float | timedelta = 0,
     ) -> Operation:
         """Return an operation that adds an item, for `Client.txn` or `STM.add`.
@@ -372,7 +370,7 @@ class PriorityQueue(_Queue):
         priority: int = 0,
         *,
         delay: float | timedelta = 0,
-        id: Data | int | UUID | None = None,
+        id: "Data | int | UUID | None" = None,
         remember: float | timedelta = 0,
     ) -> bool:
         """Like `Queue.put`.  Priorities range from 0, which is delivered first, to 65,535.
@@ -396,7 +394,7 @@ class PriorityQueue(_Queue):
         priority: int = 0,
         *,
         delay: float | timedelta = 0,
-        id: Data | int | UUID | None = None,
+        id: "Data | int | UUID | None" = None,
         remember: float | timedelta = 0,
     ) -> Operation:
         """Like `Queue.prepare_put`, with a priority."""

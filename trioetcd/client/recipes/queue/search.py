@@ -11,8 +11,6 @@ those are the next items to deliver.  The kinds are these:
                 the order of writing, and remembers the items and its progress in a *survey*.
 """
 
-from __future__ import annotations
-
 from operator import attrgetter
 
 from trioetcd.client.base import BaseClient

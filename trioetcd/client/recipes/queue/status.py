@@ -1,7 +1,5 @@
 """Finds the queues of a store, and counts their items.  Nothing here writes."""
 
-from __future__ import annotations
-
 import re
 from dataclasses import dataclass
 

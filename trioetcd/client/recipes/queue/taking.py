@@ -1,7 +1,5 @@
 """`Queue.get` and `Queue.take`, which run a consumer in their caller's task."""
 
-from __future__ import annotations
-
 from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager
 

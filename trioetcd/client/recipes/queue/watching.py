@@ -1,7 +1,5 @@
 """The waits of a consumer that has found nothing to do."""
 
-from __future__ import annotations
-
 from collections.abc import Awaitable, Callable
 from contextlib import suppress
 from functools import partial

@@ -4,8 +4,6 @@ All claims of a worker share one lease.  The worker claims only as many items as
 once, so no item waits for a busy worker, and a crash costs only the running items an attempt.
 """
 
-from __future__ import annotations
-
 from collections import deque
 from contextlib import closing, nullcontext, suppress
 from math import inf

@@ -1,7 +1,5 @@
 """The transactions of one run: its claim, and then its end or the withdrawal of the claim."""
 
-from __future__ import annotations
-
 from contextlib import suppress
 from dataclasses import replace
 

@@ -1,7 +1,5 @@
 """Lists schedules, reports their status, and pauses, resumes or starts them from any program."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from contextlib import suppress
 from dataclasses import asdict, dataclass

@@ -4,8 +4,6 @@ An expression that cronsim accepts is left as it is.  A feature that cannot be t
 meaning depends on the dialect, raises a ValueError that names it.
 """
 
-from __future__ import annotations
-
 import re
 from typing import NamedTuple
 

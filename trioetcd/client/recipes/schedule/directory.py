@@ -4,8 +4,6 @@ Each schedule has an empty key `__directory/schedules/NAME` inside its client's 
 schedule does not depend on its entry, so it also works for a role that may not write the key.
 """
 
-from __future__ import annotations
-
 from contextlib import suppress
 from math import inf
 

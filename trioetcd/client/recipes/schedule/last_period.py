@@ -9,8 +9,6 @@ Workers of releases 0.4 and 0.5 share the key, and know only `due` and `finished
 are therefore optional, and are left out when they have their defaults.
 """
 
-from __future__ import annotations
-
 import json
 from typing import NamedTuple
 

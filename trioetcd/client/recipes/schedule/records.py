@@ -12,8 +12,6 @@ The records do not decide whether a job runs; `last_period.py` has the key that 
 record must not stop the job, so it counts as missing.
 """
 
-from __future__ import annotations
-
 import json
 from dataclasses import asdict, dataclass
 from typing import Any, TypeVar, get_type_hints

@@ -9,8 +9,6 @@ exists under that worker's lease, and keeps the next run from overlapping.  Cloc
 a worker tries.  `state.py` describes the other keys, which let operators see and steer it.
 """
 
-from __future__ import annotations
-
 import os
 import platform
 import warnings
@@ -333,7 +331,7 @@ class Schedule:
             if is_won and claim.can_withdraw:
                 with waiting():
                     await trio.lowlevel.checkpoint_if_cancelled()
-        except (EtcdError, GeneratorExit):
+        except EtcdError, GeneratorExit:
             raise
         except BaseException:
             await _withdraw(claim)

@@ -1,9 +1,8 @@
 """Runs a function on a schedule, in the background, for as long as its client is open."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from contextlib import AsyncExitStack, contextmanager
+from datetime import timedelta
 from functools import partial
 from math import inf
 from typing import TYPE_CHECKING
@@ -15,8 +14,6 @@ from trioetcd.client.errors import log
 from trioetcd.client.recipes.causes import log_failure
 
 if TYPE_CHECKING:
-    from datetime import timedelta
-
     from trioetcd.client.recipes.schedule.runs import Schedule
 
 
@@ -53,7 +50,7 @@ async def _run_all(schedule: Schedule, time_limit: float, work: Work) -> None:
                 run = await next_claim(work, stack, partial(schedule._run, waiting))
                 with tracer.job_function("schedule", schedule._full_name, work.caller.original):
                     await work.call(run, time_limit=time_limit)
-        except (Stopped, CutOff):
+        except Stopped, CutOff:
             return
         except Exception:
             log_failure(log, "%s has failed", work.name)

@@ -16,8 +16,6 @@ A flag is cleared by a put, so that its revision does not repeat, and a delayed 
 cannot set it a second time.  It is deleted only if a quota leaves no other way to run the job.
 """
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from contextlib import suppress
 from dataclasses import replace

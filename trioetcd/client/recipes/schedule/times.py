@@ -1,7 +1,5 @@
 """The arguments of `Client.schedule` that say when a job is due, in a form that JSON can store."""
 
-from __future__ import annotations
-
 from dataclasses import dataclass
 from datetime import timedelta, tzinfo
 

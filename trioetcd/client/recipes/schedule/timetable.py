@@ -3,8 +3,6 @@
 Pure.  All times are milliseconds since 1970.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from datetime import UTC, datetime, timedelta, tzinfo
 from itertools import islice, takewhile

@@ -4,8 +4,6 @@
 again in other programs.  That is impossible only for a zone with rules of its own.  Pure.
 """
 
-from __future__ import annotations
-
 import re
 from contextlib import suppress
 from datetime import UTC, datetime, timedelta, tzinfo

@@ -13,8 +13,6 @@ The conversion descends through the type and the stored keys together.  These na
     default   The value that the field has without keys.  A key for one part changes only that part.
 """
 
-from __future__ import annotations
-
 import dataclasses
 import inspect
 from collections import Counter, OrderedDict, defaultdict

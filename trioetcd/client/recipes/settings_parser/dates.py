@@ -6,8 +6,6 @@
 Each function raises Unreadable for an ambiguous text, and ValueError for other invalid text.
 """
 
-from __future__ import annotations
-
 import re
 from datetime import UTC, date, datetime, time, timedelta, timezone
 

@@ -3,8 +3,6 @@
 A text to which these give different meanings is refused.
 """
 
-from __future__ import annotations
-
 import re
 from datetime import timedelta
 from fractions import Fraction

@@ -1,7 +1,5 @@
 """What is stored for a field: a key's value or a part of its JSON, and the keys below it."""
 
-from __future__ import annotations
-
 import json
 from collections.abc import Callable, Mapping
 from dataclasses import dataclass, field, replace

@@ -1,7 +1,5 @@
 """Describes type hints, and the fields of dataclasses and pydantic models, in the same terms."""
 
-from __future__ import annotations
-
 import dataclasses
 import re
 import sys

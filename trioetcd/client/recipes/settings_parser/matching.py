@@ -1,7 +1,5 @@
 """Decides which stored key belongs to which field, or to which item of a dictionary."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Collection
 from difflib import get_close_matches

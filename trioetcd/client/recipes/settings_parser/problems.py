@@ -1,7 +1,5 @@
 """Errors that name the field, the key and the cause, but not the value, which may be a secret."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from dataclasses import dataclass, field
 from typing import Any

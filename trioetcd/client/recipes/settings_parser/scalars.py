@@ -1,7 +1,5 @@
 """Reads single values as people write them: numbers, booleans, choices, times and paths."""
 
-from __future__ import annotations
-
 import re
 import sys
 from collections.abc import Callable
@@ -61,7 +59,7 @@ def pydantic_misreads(hint: Any, stored: Any, text: str) -> bool:
         return False
     try:
         guess = _pydantic_reader(key)(stored)
-    except (ValueError, OverflowError):
+    except ValueError, OverflowError:
         return False
     try:
         return bool(read_scalar(hint, text) != guess)

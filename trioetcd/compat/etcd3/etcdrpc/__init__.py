@@ -1,7 +1,5 @@
 """etcd's protobuf messages and enums, under the names of python-etcd3's generated modules."""
 
-from __future__ import annotations
-
 from typing import Any
 
 from trioetcd.compat.etcd3.etcdrpc import auth_pb2, kv_pb2, rpc_pb2, rpc_pb2_grpc

@@ -1,7 +1,5 @@
 """The messages `User`, `Role` and `Permission`."""
 
-from __future__ import annotations
-
 from typing import Any
 
 from trioetcd.wire.pb import authpb

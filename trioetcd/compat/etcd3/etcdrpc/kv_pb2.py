@@ -1,7 +1,5 @@
 """The messages `KeyValue` and `Event`."""
 
-from __future__ import annotations
-
 from typing import Any
 
 from trioetcd.wire.pb import mvccpb

@@ -1,7 +1,5 @@
 """The requests and responses of etcd's services."""
 
-from __future__ import annotations
-
 from typing import Any
 
 from trioetcd.wire.pb import etcdserverpb

@@ -1,7 +1,5 @@
 """The names of grpcio's stubs and servicers.  They can be imported, and raise when called."""
 
-from __future__ import annotations
-
 from typing import Any
 
 from trioetcd.compat.etcd3 import unsupported

@@ -6,8 +6,6 @@ WebSocket.
 Source: grpc-gateway runtime (handler.go, errors.go, context.go); grpc-websocket-proxy.
 """
 
-from __future__ import annotations
-
 import sys
 from collections.abc import Callable, Iterable
 from contextlib import nullcontext

@@ -7,8 +7,6 @@ Source: grpc-gateway runtime/marshal_jsonpb.go; golang/protobuf jsonpb (decode.g
 protobuf-go encoding/protojson/decode.go (bytes and integers), which etcd has since 3.6.
 """
 
-from __future__ import annotations
-
 import json
 import re
 from binascii import a2b_base64, b2a_base64

@@ -5,8 +5,6 @@ the message that Go would give.
 Source: Go encoding/json (scanner.go).
 """
 
-from __future__ import annotations
-
 import json
 import re
 from collections.abc import Iterator

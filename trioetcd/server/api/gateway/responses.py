@@ -3,8 +3,6 @@
 Source: grpc-gateway runtime (handler.go, errors.go).
 """
 
-from __future__ import annotations
-
 from collections import deque
 from collections.abc import Awaitable, Callable, Sequence
 from http import HTTPStatus

@@ -3,8 +3,6 @@
 Source: etcd api/etcdserverpb/rpc.proto and the lock and election services (google.api.http).
 """
 
-from __future__ import annotations
-
 from dataclasses import dataclass
 
 from google.protobuf.message import Message

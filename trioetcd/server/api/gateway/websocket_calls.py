@@ -5,8 +5,6 @@ the messages as one text with a newline after each.
 Source: grpc-websocket-proxy (wsproxy/websocket_proxy.go); grpc-gateway runtime (handler.go).
 """
 
-from __future__ import annotations
-
 from collections.abc import Awaitable, Callable
 from contextlib import suppress
 
@@ -106,7 +104,7 @@ class WebSocketCall:
             self._rest, self._pieces = b"", 0
         except Unfinished as unfinished:
             self._rest, self._pieces = unfinished.rest, 1 if requests else self._pieces + 1
-        except (BadJSON, EtcdError):
+        except BadJSON, EtcdError:
             await self._stream.feed(requests)
             raise
         await self._stream.feed(requests)

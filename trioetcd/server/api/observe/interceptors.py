@@ -3,8 +3,6 @@
 Without an observer the handlers are not wrapped, so calls pay nothing for this.
 """
 
-from __future__ import annotations
-
 from collections.abc import Awaitable, Callable, Sequence
 from dataclasses import replace
 from typing import NamedTuple, Protocol

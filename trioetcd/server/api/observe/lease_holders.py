@@ -5,8 +5,6 @@ leases that are granted or renewed through it.  Nothing is stored or replicated,
 locks stay as etcd's clients know them.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Callable
 

@@ -3,8 +3,6 @@
 Source: etcd api/etcdserverpb/raft_internal_stringer.go.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from types import ModuleType
 

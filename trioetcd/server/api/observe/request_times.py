@@ -5,8 +5,6 @@ ranges of a chunk count with their mean.
 Source: etcd 3.7.1 server/etcdserver/v3_server.go (requestDurationSec), txn/range.go.
 """
 
-from __future__ import annotations
-
 from collections import defaultdict
 from functools import cache, partial
 from typing import Protocol

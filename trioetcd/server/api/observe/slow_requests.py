@@ -6,8 +6,6 @@ Source: etcd server/etcdserver/api/v3rpc/interceptor.go (logUnaryRequestStats), 
 (warnOfExpensiveGenericRequest).
 """
 
-from __future__ import annotations
-
 import datetime
 from collections.abc import Awaitable, Callable, Sequence
 from dataclasses import replace

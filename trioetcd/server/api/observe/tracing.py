@@ -6,8 +6,6 @@ SDK's own thread sends them, and drops them if the collector cannot keep up.
 Source: etcd server/embed/config_tracing.go; otelgrpc (names and attributes of spans).
 """
 
-from __future__ import annotations
-
 import logging
 from collections.abc import Callable
 from functools import partial

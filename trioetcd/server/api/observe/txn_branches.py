@@ -1,7 +1,5 @@
 """Reads from a transaction's response which branches have run."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from contextlib import suppress
 from typing import NamedTuple

@@ -11,8 +11,6 @@
 Source: etcd server/etcdserver/api/etcdhttp/debug.go; raft status.go (MarshalJSON).
 """
 
-from __future__ import annotations
-
 import json
 import math
 import sys
@@ -109,7 +107,7 @@ class RevisionsPage:
         try:
             seconds = float(asked["ago" if is_relative else "at"][0])
             at = int(min(now - seconds if is_relative else seconds, now))
-        except (KeyError, ValueError, OverflowError):
+        except KeyError, ValueError, OverflowError:
             return HTTPResponse(400, b"give ?at=UNIX_SECONDS or ?ago=SECONDS\n")
         status, found = 200, dict[str, object]()
         try:
@@ -144,7 +142,7 @@ class ReusedLeasesPage:
         await trio.lowlevel.checkpoint()
         try:
             ended = self._ended.after(int(parse_qs(request.query)["after"][0]))
-        except (KeyError, ValueError):
+        except KeyError, ValueError:
             return HTTPResponse(400, b"give ?after=REVISION\n")
         reused = [f"{lease_id:x}" for lease_id in filter(self._exists, ended)]
         return HTTPResponse(200, json.dumps(reused).encode() + b"\n", list(_JSON))
@@ -181,7 +179,7 @@ class LeaseHoldersPage:
             return refusal
         try:
             ids = [int(one, 16) for one in parse_qs(request.query)["ids"][0].split(",")]
-        except (KeyError, ValueError):
+        except KeyError, ValueError:
             return HTTPResponse(400, b"give ?ids=HEX,HEX\n")
         listed = [
             {"lease": f"{one:x}", "host": holder[0], "pid": holder[1]}

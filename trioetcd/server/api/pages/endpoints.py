@@ -3,8 +3,6 @@
 Source: etcd server/etcdserver/api/etcdhttp (version.go, health.go).
 """
 
-from __future__ import annotations
-
 import json
 from collections.abc import Awaitable, Callable, Mapping
 from functools import partial

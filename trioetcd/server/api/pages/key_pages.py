@@ -5,8 +5,6 @@
 /debug/compacted?key=&end=         what the compacted revision has changed, for `ctl export --since`
 """
 
-from __future__ import annotations
-
 import json
 from collections.abc import Awaitable, Callable
 from contextlib import suppress
@@ -76,7 +74,7 @@ class KeyPages:
             await self._admit(request, key, end)
             left = self.store.index.count_all(key, stop)
             lines, following = await self._read_page(request, place, stop)
-        except (KeyError, ValueError):
+        except KeyError, ValueError:
             return HTTPResponse(400, b"give ?key=HEX&end=HEX\n", list(_TEXT))
         except _Refused as refusal:
             return refusal.response
@@ -122,7 +120,7 @@ class KeyPages:
         try:
             key, first, last = bytes.fromhex(query["key"]), int(query["first"]), int(query["last"])
             caller = await self._admit(request, key, b"")
-        except (KeyError, ValueError):
+        except KeyError, ValueError:
             return HTTPResponse(400, b"give ?key=HEX&first=REVISION&last=REVISION\n", list(_TEXT))
         except _Refused as refusal:
             return refusal.response
@@ -154,7 +152,7 @@ class KeyPages:
             revision, client = self.store.compact_revision, self.clients.of(context_of(request))
             sides = await in_turns(self._sides_changed(revision, *bounds(key, end)), client)
             is_bumped = revision == self._bumped_revision()
-        except (KeyError, ValueError):
+        except KeyError, ValueError:
             return HTTPResponse(400, b"give ?key=HEX&end=HEX\n", list(_TEXT))
         except _Refused as refusal:
             return refusal.response

@@ -5,8 +5,6 @@ listed, others are rejected, except over TLS, where the certificate has named th
 Source: etcd server/embed/serve.go (accessController), pkg/cors; CVE-2018-5702.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Collection
 from functools import cached_property
 from typing import TYPE_CHECKING

@@ -9,8 +9,6 @@ run from the ones that it does reach, and therefore never waits for a voter that
 only holds back a new member: after it has passed once, it always passes.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping, Set
 
 import trio

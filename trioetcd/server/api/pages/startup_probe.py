@@ -4,8 +4,6 @@ A second event loop on a thread serves the listeners for monitoring until the me
 over.  It shares nothing with the member but the reason for its wait.
 """
 
-from __future__ import annotations
-
 import json
 import queue
 import threading

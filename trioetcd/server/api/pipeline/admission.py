@@ -7,8 +7,6 @@ raises the NOSPACE alarm, or fill the disks of a majority.
 Source: etcd server/etcdserver/api/v3rpc/{interceptor,util,quota}.go, server/storage/quota.go.
 """
 
-from __future__ import annotations
-
 import math
 from collections.abc import Awaitable, Callable
 from dataclasses import replace

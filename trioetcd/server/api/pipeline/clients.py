@@ -9,8 +9,6 @@ calls need no turn, so they wait for one slice at most.
 Writes are shared by a window for each client; see `write_queues.py`.
 """
 
-from __future__ import annotations
-
 import math
 from collections import Counter
 from collections.abc import AsyncIterator, Callable

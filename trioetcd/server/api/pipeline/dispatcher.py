@@ -10,8 +10,6 @@ index, for its connection's backlog or for a task, keeps its place in `UnaryCall
 submitted again.
 """
 
-from __future__ import annotations
-
 import math
 from collections.abc import Awaitable, Callable
 from functools import partial

@@ -4,8 +4,6 @@ It is field 1 of every response, and protobuf messages concatenate, so a header'
 those of a body are a whole response.
 """
 
-from __future__ import annotations
-
 from typing import Protocol
 
 from trioetcd.wire.pb.varint import encode

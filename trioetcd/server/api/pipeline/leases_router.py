@@ -9,8 +9,6 @@ earlier ones.  etcd lacks that RPC, so a leader that runs it gets one for each q
 Source: etcd server/etcdserver/v3_server.go (LeaseRenew, leaseTimeToLive).
 """
 
-from __future__ import annotations
-
 import struct
 from collections.abc import Callable, Sequence
 from functools import partial

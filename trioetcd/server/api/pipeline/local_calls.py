@@ -3,8 +3,6 @@
 They pass the same filter, permissions and quotas as calls over gRPC.  `wire/grpc/local` runs them.
 """
 
-from __future__ import annotations
-
 from collections.abc import AsyncIterator, Callable
 from contextlib import asynccontextmanager
 from dataclasses import dataclass

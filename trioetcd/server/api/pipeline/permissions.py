@@ -5,8 +5,6 @@ changes of users and roles are checked when they are applied: here they only get
 Source: etcd server/etcdserver/api/v3rpc/auth.go, maintenance.go, key.go; v3_server.go.
 """
 
-from __future__ import annotations
-
 from collections.abc import Awaitable, Callable
 from contextlib import suppress
 from enum import Enum
@@ -161,7 +159,7 @@ class Permissions:
         """The name of a call's user; empty if there is none, or the credentials are not valid."""
         try:
             return self.identify(context).username
-        except (EtcdError, NotYetApplied):
+        except EtcdError, NotYetApplied:
             return ""
 
     def certified_name(self, context: Context) -> str:

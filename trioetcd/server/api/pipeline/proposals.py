@@ -6,8 +6,6 @@ that a port has read in one pass as one batch, and responds to them from raft's 
 Source: etcd server/etcdserver/v3_server.go (processInternalRaftRequestOnce).
 """
 
-from __future__ import annotations
-
 import math
 from collections.abc import Callable, Iterable, Sequence
 from functools import partial

@@ -17,8 +17,6 @@ connection's backlog before, so no list waits here for its client to read.
 Source: Raft thesis §6.4; etcd server/etcdserver/v3_server.go (linearizableReadLoop).
 """
 
-from __future__ import annotations
-
 import math
 from collections import deque
 from collections.abc import Callable, Iterator, Sequence

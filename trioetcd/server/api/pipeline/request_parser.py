@@ -4,8 +4,6 @@ Protobuf's parser keeps unknown fields in the message that has them.  `parse` lo
 nested messages, too; `parse_flat` is faster, for requests that have none.
 """
 
-from __future__ import annotations
-
 from typing import TypeVar, cast
 
 from google.protobuf.descriptor import Descriptor, FieldDescriptor

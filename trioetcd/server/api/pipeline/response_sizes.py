@@ -4,8 +4,6 @@ A method that is not listed counts as a list, so none can be registered without 
 Tests: tests/server/api/pipeline/test_response_sizes.py calls each method and reads nothing.
 """
 
-from __future__ import annotations
-
 from trioetcd.wire.back_pressure.backlog import LIST_BYTES, SHORT_BYTES, VALUE_BYTES
 
 SMALL_BYTES = 4096  # a get whose value is no longer counts as returning little

@@ -4,8 +4,6 @@ A slice that takes too long is counted under its `kind`, from which `doctor` der
 "reads" for what clients list, "calls" for decoding, and "scans" for passes over the whole store.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from typing import TypeVar
 

@@ -4,8 +4,6 @@ The index tells what a request does not show: the keys that it reads or deletes,
 it may return.
 """
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 
 from trioetcd.actors.mvcc.checks import KEY_BYTES, Interval

@@ -6,8 +6,6 @@ in the socket, so that the client's own renewals and reads are served meanwhile.
 if no write is applied, so a bulk load takes as long as it needs.
 """
 
-from __future__ import annotations
-
 import math
 from collections import OrderedDict, deque
 from typing import NamedTuple

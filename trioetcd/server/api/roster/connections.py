@@ -5,8 +5,6 @@ A call only compares its user with that of the call before.  This module decides
 concern a client that used to work, and `rejections.py` for how long that client is locked out.
 """
 
-from __future__ import annotations
-
 import hashlib
 from collections.abc import Callable, Mapping
 from dataclasses import dataclass, replace

@@ -7,8 +7,6 @@ Such rejections have a table of their own, from which strangers cannot displace 
 Pure: callers pass the time.
 """
 
-from __future__ import annotations
-
 from collections import OrderedDict
 from collections.abc import Iterator
 from dataclasses import dataclass

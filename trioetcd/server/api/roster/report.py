@@ -1,7 +1,5 @@
 """The roster as the response of Monitor.Clients, for `ctl clients` and `ctl doctor`."""
 
-from __future__ import annotations
-
 import math
 from heapq import nsmallest
 

@@ -5,8 +5,6 @@ applied.  Passwords never enter the log: a proposal holds a hash, or says that a
 Source: etcd server/etcdserver/api/v3rpc/auth.go; server/etcdserver/v3_server.go.
 """
 
-from __future__ import annotations
-
 import base64
 import random
 from collections import Counter

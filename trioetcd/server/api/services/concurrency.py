@@ -5,8 +5,6 @@ revision holds the lock or leads; every other one waits for the deletion of the 
 Source: etcd server/etcdserver/api/v3lock and v3election; client/v3/concurrency.
 """
 
-from __future__ import annotations
-
 from collections.abc import AsyncIterator, Callable
 from contextlib import asynccontextmanager, suppress
 from functools import partial

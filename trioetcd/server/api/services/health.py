@@ -3,8 +3,6 @@
 Source: grpc/doc/health-checking.md; etcd server/etcdserver/api/v3rpc/health.go.
 """
 
-from __future__ import annotations
-
 from trioetcd.server.api.pipeline.admission import Gate
 from trioetcd.server.api.pipeline.request_parser import parse, parse_streamed
 from trioetcd.wire.errors import UnknownHealthService

@@ -5,8 +5,6 @@ Like raft's messages, the calls need no user: the peer port trusts whatever reac
 only learners, and remove only what an unfinished join has left.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from functools import partial
 

@@ -5,8 +5,6 @@ lessor, which runs on the leader; see `pipeline/leases_router.py`.
 Source: etcd server/etcdserver/api/v3rpc/lease.go; server/etcdserver/v3_server.go.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from functools import partial
 from itertools import groupby

@@ -3,8 +3,6 @@
 Source: etcd server/etcdserver/api/v3rpc/maintenance.go.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from contextlib import closing
 from functools import partial

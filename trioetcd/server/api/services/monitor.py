@@ -4,8 +4,6 @@ These are RPCs because a client port serves no HTTP under --listen-client-http-u
 list does not name those URLs.
 """
 
-from __future__ import annotations
-
 from collections.abc import Awaitable, Callable
 
 from trioetcd.actors.cluster.membership import Membership

@@ -4,8 +4,6 @@ A member that is about to join does not know the cluster's id yet, so some RPCs 
 Source: etcd server/etcdserver/api/etcdhttp/peer.go; v3_server.go; corrupt.go.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Mapping
 
 from trioetcd.actors.cluster.member import Member

@@ -3,8 +3,6 @@
 They are enforced where entries are applied; see `actors/apply/quotas.py`.
 """
 
-from __future__ import annotations
-
 import trio
 
 from trioetcd.actors.apply.quotas import PrefixQuotas, check_quota

@@ -3,8 +3,6 @@
 Source: etcd 3.7.1 server/etcdserver/v3_server.go (rangeStream).
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from contextlib import closing
 

@@ -3,8 +3,6 @@
 Source: grpc/doc/server-reflection.md.  etcd does not offer it.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterable
 from contextlib import suppress
 from functools import cache

@@ -4,8 +4,6 @@ The pages are built from a read transaction while they are sent; writes continue
 Source: etcd server/etcdserver/api/v3rpc/maintenance.go (Snapshot).
 """
 
-from __future__ import annotations
-
 from collections.abc import AsyncIterator, Callable
 from contextlib import asynccontextmanager
 from itertools import islice

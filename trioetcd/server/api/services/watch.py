@@ -10,8 +10,6 @@ Each stream is registered with its user, so that the hub ends a watch with its p
 Source: etcd server/etcdserver/api/v3rpc/watch.go.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Sequence
 from functools import partial
 
@@ -122,7 +120,7 @@ class WatchService:
         try:
             user = self._permissions.identify(stream.context)
             self._permissions.auth.require_read(user, request.key or b"\0", request.range_end)
-        except (EtcdError, NotYetApplied):
+        except EtcdError, NotYetApplied:
             return False
         if self._reads.is_lagging_leader:
             return False

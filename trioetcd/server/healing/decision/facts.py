@@ -1,7 +1,5 @@
 """The inputs of `judge`: what this member knows about itself, and about one peer.  Pure."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from dataclasses import dataclass, field
 from typing import NamedTuple

@@ -22,8 +22,6 @@ listed member `has_published` once it has run in that cluster, and announced its
 Pure.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping, Sequence
 from dataclasses import replace
 

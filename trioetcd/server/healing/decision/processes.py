@@ -18,8 +18,6 @@ there, and `peer.responders` are those that respond there when this member asks.
 Pure.
 """
 
-from __future__ import annotations
-
 from trioetcd.actors.cluster.member import Member
 from trioetcd.actors.cluster.urls import share_address
 from trioetcd.server.healing.decision.facts import Own, Peer

@@ -8,8 +8,6 @@ chosen A's data (`remedies.py`).
 Pure.  docs/internals/peers.md lists each fact, and what ends it.
 """
 
-from __future__ import annotations
-
 from dataclasses import replace
 
 from trioetcd.actors.cluster.urls import share_address

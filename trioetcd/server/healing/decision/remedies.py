@@ -7,8 +7,6 @@ have a leader.  A member that cannot know refers to the manual, which begins wit
 Pure.  `tests/sim/operators/test_advice.py` follows these texts word by word.
 """
 
-from __future__ import annotations
-
 from typing import TYPE_CHECKING
 
 if TYPE_CHECKING:  # `doctor` needs only the texts

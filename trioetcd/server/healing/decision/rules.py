@@ -36,8 +36,6 @@ acknowledged write matters more than serving wherever etcd serves.
 Pure; `Arbiter` acts on the verdicts.  docs/internals/peers.md has all rules in one table.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from dataclasses import replace
 from enum import Flag, auto

@@ -1,7 +1,5 @@
 """The output of `judge`: what to do about a peer, and why.  Pure."""
 
-from __future__ import annotations
-
 from dataclasses import dataclass
 from enum import Enum, auto
 

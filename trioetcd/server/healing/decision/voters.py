@@ -21,8 +21,6 @@ not forced and lists A's real address.  So a clone in staging cannot take produc
 Pure.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping, Sequence
 from dataclasses import replace
 

@@ -6,8 +6,6 @@ opposite; 3.5 and 3.6 read both.
 Source: etcd server/etcdserver/server.go (monitorClusterVersions), version/monitor.go.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 
 import trio

@@ -9,8 +9,6 @@ not wait a whole period.
 Source: etcd server/etcdserver/api/v3compactor (periodic.go, revision.go).
 """
 
-from __future__ import annotations
-
 from collections import deque
 from collections.abc import Callable, Mapping
 from dataclasses import dataclass

@@ -5,8 +5,6 @@ checks in `corruption.py`, which read all keys and raise an alarm, are optional.
 etcd have no fingerprints, and are not compared.  Members of 0.11.0 are compared, but keep serving.
 """
 
-from __future__ import annotations
-
 from contextlib import suppress
 from typing import TYPE_CHECKING
 

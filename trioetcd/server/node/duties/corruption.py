@@ -14,8 +14,6 @@ the alarms when the members agree again.  Replicas are not asked, so they cause 
 Source: etcd server/etcdserver/corrupt.go.
 """
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Awaitable, Callable, Collection, Hashable, Iterable, Mapping
 from functools import partial

@@ -10,8 +10,6 @@ A difference does not say which of the two is right; `majority.py` counts the vo
 Pure.
 """
 
-from __future__ import annotations
-
 import struct
 from collections.abc import Collection, Mapping
 from typing import NamedTuple

@@ -1,7 +1,5 @@
 """Takes this member's fingerprints, by which the leader compares the members' data."""
 
-from __future__ import annotations
-
 from contextlib import AbstractContextManager
 from typing import TYPE_CHECKING
 

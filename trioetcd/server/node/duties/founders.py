@@ -1,7 +1,5 @@
 """What a member with data checks about its `founders`: that they all belong to its cluster."""
 
-from __future__ import annotations
-
 from collections.abc import Awaitable, Callable
 
 from trioetcd.actors.cluster.membership import Membership

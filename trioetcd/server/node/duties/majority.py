@@ -19,8 +19,6 @@ say that the majority is right: an outvoted member may hold writes that the majo
 Pure.
 """
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Collection, Mapping
 from dataclasses import dataclass

@@ -11,8 +11,6 @@ Restarts  yes: the next check, or the next request that does not fit, raises the
 Source: etcd server/etcdserver/api/v3rpc/quota.go (raising NOSPACE).
 """
 
-from __future__ import annotations
-
 import math
 import struct
 from collections.abc import Awaitable, Callable
@@ -277,5 +275,5 @@ def _decode(data: bytes) -> tuple[NodeID, Report]:
     try:
         sender, level, room = _REPORT.unpack_from(data)
         return sender, Report(SpaceLevel(level), room)
-    except (struct.error, ValueError):
+    except struct.error, ValueError:
         raise Refused(Status.INVALID_ARGUMENT, "malformed disk space report") from None

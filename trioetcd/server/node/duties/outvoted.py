@@ -12,8 +12,6 @@ that the majority lacks, so only an operator may give them up.
 The mark is part of the member's `Evidence`, so it outlasts restarts.
 """
 
-from __future__ import annotations
-
 from contextlib import suppress
 from dataclasses import replace
 from typing import TYPE_CHECKING

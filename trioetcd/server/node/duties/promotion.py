@@ -4,8 +4,6 @@ A trioetcd learner promotes itself (`startup/entering.py`), because its leader m
 duty is only for learners that run etcd.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from contextlib import suppress
 

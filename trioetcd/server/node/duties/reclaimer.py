@@ -5,8 +5,6 @@ the last one stopped.  Members that run etcd do not report, and are not defragme
 The rules are those of `ctl reclaim` (`actors/backend/reclaim.py`).
 """
 
-from __future__ import annotations
-
 import math
 import struct
 from collections import Counter

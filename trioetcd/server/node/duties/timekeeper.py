@@ -5,8 +5,6 @@ marks would lead `get --at` and `undo` to an earlier revision, so they become a 
 member keeps up, this costs no message.
 """
 
-from __future__ import annotations
-
 import math
 from collections.abc import Awaitable, Callable
 from contextlib import suppress

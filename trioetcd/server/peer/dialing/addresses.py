@@ -8,8 +8,6 @@ has moved.
 Pure.
 """
 
-from __future__ import annotations
-
 from typing import NamedTuple
 
 

@@ -4,8 +4,6 @@ Every connection tries the peer URL first.  If that has failed before and a tunn
 attempt is short.  While the peer URL works, this member offers tunnels in return (`tunnels.py`).
 """
 
-from __future__ import annotations
-
 from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager
 from typing import TYPE_CHECKING

@@ -1,7 +1,5 @@
 """What all links of a member share: its identity, its seams, and callbacks to other parts."""
 
-from __future__ import annotations
-
 import random
 from collections.abc import Callable, Sequence
 from dataclasses import dataclass, field

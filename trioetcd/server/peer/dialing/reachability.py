@@ -1,7 +1,5 @@
 """Records why a member cannot be reached, for the log and for the metrics that `doctor` reads."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from typing import NamedTuple
 

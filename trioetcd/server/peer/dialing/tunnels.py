@@ -9,8 +9,6 @@ certificates and callers as on a connection that was dialed.  A member that has 
 address, or has just turned TLS on, does not fit its listed URL; see `TunnelEnd`.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Sequence
 from contextlib import suppress
 from dataclasses import dataclass, field

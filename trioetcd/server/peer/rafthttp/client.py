@@ -3,8 +3,6 @@
 Source: etcd server/etcdserver/api/rafthttp/util.go, http.go.
 """
 
-from __future__ import annotations
-
 from collections.abc import AsyncIterator, Callable, Iterator
 from contextlib import asynccontextmanager
 from dataclasses import dataclass

@@ -3,8 +3,6 @@
 Source: etcd server/etcdserver/api/rafthttp/http.go, stream.go; api/etcdhttp/peer.go.
 """
 
-from __future__ import annotations
-
 import json
 from collections.abc import AsyncIterator, Callable, Mapping
 from datetime import UTC, datetime

@@ -6,8 +6,6 @@ have connections of their own.  The interface is that of `PeerLink`.
 Source: etcd server/etcdserver/api/rafthttp/peer.go, stream.go, pipeline.go.
 """
 
-from __future__ import annotations
-
 from collections import deque
 from collections.abc import Callable, Sequence
 from dataclasses import replace

@@ -4,8 +4,6 @@ Pure.
 Source: etcd-io/raft raftpb/raft.proto, raft.go.
 """
 
-from __future__ import annotations
-
 from contextlib import suppress
 from dataclasses import dataclass, replace
 

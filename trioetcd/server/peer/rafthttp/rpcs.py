@@ -3,8 +3,6 @@
 Source: etcd server/etcdserver/api/etcdhttp/peer.go; lease/leasehttp/http.go; corrupt.go.
 """
 
-from __future__ import annotations
-
 import json
 from collections.abc import Awaitable, Callable
 from dataclasses import dataclass

@@ -4,8 +4,6 @@ All other requests at the peer port are read whole, by `wire/http1/server.py`.  
 connection of its own, so that a snapshot is always the first on one.
 """
 
-from __future__ import annotations
-
 from collections.abc import AsyncIterator, Awaitable, Callable
 
 import h11
@@ -83,5 +81,5 @@ async def serve_upload(
             reply += connection.send(h11.Data(data=response.body)) or b""
         await stream.send_all(reply + (connection.send(h11.EndOfMessage()) or b""))
         await end_and_drain(stream, _LINGER_SECONDS)
-    except (h11.ProtocolError, trio.TooSlowError):
+    except h11.ProtocolError, trio.TooSlowError:
         pass  # the sender retries

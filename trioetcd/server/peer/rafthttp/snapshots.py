@@ -5,8 +5,6 @@ database until its rows are copied into a new LMDB database.
 Source: etcd server/etcdserver/api/rafthttp/snapshot_sender.go, http.go; api/snap/db.go.
 """
 
-from __future__ import annotations
-
 import errno
 from collections.abc import AsyncIterator, Callable, Iterator
 

@@ -9,8 +9,6 @@ big-endian.  Pure.
 Source: etcd server/etcdserver/api/rafthttp/message.go, msgappv2_codec.go.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from struct import Struct
 

@@ -4,8 +4,6 @@ An operator has run `member add` for it, so it looks for itself in the peers' me
 reasons for a refusal are etcd's.  Pure.
 """
 
-from __future__ import annotations
-
 from trioetcd.actors.cluster.join_checks import differences
 from trioetcd.server.config.node_settings import NodeSettings
 from trioetcd.server.peer.timeouts import PeerTimeouts

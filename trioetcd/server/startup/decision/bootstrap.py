@@ -13,8 +13,6 @@ others have begun a timeline does not come here, or not for long: they report th
 Pure.  Source: etcd server/etcdserver/bootstrap.go (bootstrapNewClusterNoWAL).
 """
 
-from __future__ import annotations
-
 from trioetcd.actors.cluster.member import Member
 from trioetcd.server.config.node_settings import NodeSettings
 from trioetcd.server.peer.timeouts import PeerTimeouts

@@ -15,8 +15,6 @@ the last entry, the leader, and the *origin*, which identifies the bootstrap or 
 Pure.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 
 from trioetcd.actors.cluster.member import Member

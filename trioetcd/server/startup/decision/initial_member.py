@@ -6,8 +6,6 @@ member to start, or have been added with `member add`.  Otherwise the cluster is
 Pure.  Source: etcd server/etcdserver/cluster_util.go (isMemberBootstrapped).
 """
 
-from __future__ import annotations
-
 from trioetcd.actors.cluster.initial_cluster import (
     initial_members,
 )

@@ -4,8 +4,6 @@ A member *publishes* its client URLs in the list when it first runs.  If the lis
 member has lost its data and recovers.  If not, it may take its place as a new member.  Pure.
 """
 
-from __future__ import annotations
-
 from trioetcd.actors.cluster.member import Member
 from trioetcd.actors.cluster.view import ClusterView
 from trioetcd.server.config.node_settings import NodeSettings

@@ -1,7 +1,5 @@
 """The part of a startup's decision for a replica that has data.  Pure."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 
 from trioetcd.actors.cluster.member import Member

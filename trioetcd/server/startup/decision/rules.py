@@ -15,8 +15,6 @@ to wait, the member asks its peers and calls again.  docs/internals/startup.md h
 table, under the names that are the second argument of each `Plan`.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 
 from trioetcd.server.config.node_settings import NodeSettings

@@ -4,8 +4,6 @@ Such a member needs no `member add`: unless the cluster has a place for it alrea
 cluster to add it.  Pure.
 """
 
-from __future__ import annotations
-
 from itertools import combinations
 
 from trioetcd.actors.cluster.initial_cluster import (

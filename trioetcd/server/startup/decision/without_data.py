@@ -23,8 +23,6 @@ A member that bootstraps while its peers are down finds out later whether it has
 then recovers after all (`enter_history` in healing/decision/histories.py).
 """
 
-from __future__ import annotations
-
 from trioetcd.actors.cluster.initial_cluster import (
     BadInitialCluster,
     check_founders,

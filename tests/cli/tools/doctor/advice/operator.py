@@ -5,8 +5,6 @@ machine.  The test then fails if it loses one of their writes, or data that a me
 time, unless it quotes the words that announce the loss.
 """
 
-from __future__ import annotations
-
 from collections.abc import Awaitable, Callable, Sequence
 from dataclasses import replace
 from typing import Any

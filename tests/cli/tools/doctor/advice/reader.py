@@ -1,7 +1,5 @@
 """A user who runs `doctor`, and then the commands that it prints."""
 
-from __future__ import annotations
-
 import json
 import re
 import shlex

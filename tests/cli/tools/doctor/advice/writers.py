@@ -1,7 +1,5 @@
 """Clients that write to every machine while an operator follows advice, and the check for loss."""
 
-from __future__ import annotations
-
 from itertools import count
 
 import trio

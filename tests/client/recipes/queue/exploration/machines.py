@@ -1,7 +1,5 @@
 """Snapshots of real consumers.  Equal snapshots are one object, and each step is computed once."""
 
-from __future__ import annotations
-
 import pickle
 from collections.abc import Callable
 

@@ -5,8 +5,6 @@
 Without names, this also explores the scenarios for which the test suite has no time.
 """
 
-from __future__ import annotations
-
 import gc
 import sys
 

@@ -4,8 +4,6 @@ Consumers and the store only compare revisions, so such states have the same fut
 counts revisions from a number whose bytes are easy to find in a pickle and in a protobuf message.
 """
 
-from __future__ import annotations
-
 import io
 import pickle
 import re

@@ -1,7 +1,5 @@
 """An immutable model of etcd's keys, leases and transactions.  It knows nothing of queues."""
 
-from __future__ import annotations
-
 import operator
 from typing import NamedTuple
 

@@ -1,7 +1,5 @@
 """The exploration finds no violation in the protocol, and finds each planted bug."""
 
-from __future__ import annotations
-
 import gc
 import inspect
 import sys

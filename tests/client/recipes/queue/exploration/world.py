@@ -11,8 +11,6 @@ The consumers are the real state machines.  In every run:
 - The queue becomes empty, although a consumer wakes only for what it has asked to watch.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from dataclasses import dataclass
 from functools import cache

@@ -1,7 +1,5 @@
 """What a `Consumer` asks its driver to do, and what the driver replies."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from dataclasses import dataclass
 from enum import Enum, auto

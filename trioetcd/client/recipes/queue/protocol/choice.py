@@ -10,8 +10,6 @@ first sends `reads_for_moves`, and gives the response to `plan_moves`.
 Pure.
 """
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 
 from trioetcd.client import op

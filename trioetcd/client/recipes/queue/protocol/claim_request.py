@@ -19,8 +19,6 @@ If that succeeds, `results` has the values for the jobs.  If a condition fails, 
 again.  If no response arrives, it sends the `withdrawal`.  This module does no I/O.
 """
 
-from __future__ import annotations
-
 from functools import cache
 from typing import NamedTuple
 

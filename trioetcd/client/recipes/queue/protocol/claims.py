@@ -1,7 +1,5 @@
 """A claim, and the `Job` as which the program sees it."""
 
-from __future__ import annotations
-
 from dataclasses import dataclass
 from typing import NamedTuple
 

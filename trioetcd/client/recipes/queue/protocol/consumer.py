@@ -33,8 +33,6 @@ claim, so that a queue whose quota is full can still be drained.
 docs/internals/queue.md has a diagram of the states.
 """
 
-from __future__ import annotations
-
 from enum import Enum, auto
 from math import inf
 

@@ -1,7 +1,5 @@
 """Dead letters, which are stored as one line of JSON, followed by the item's value."""
 
-from __future__ import annotations
-
 import json
 from dataclasses import dataclass, field
 

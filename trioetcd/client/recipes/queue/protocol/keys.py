@@ -22,8 +22,6 @@ keys with `~` are in the order in which workers need them, so that the server re
 few, however long the queue is.
 """
 
-from __future__ import annotations
-
 import json
 import re
 from contextlib import suppress

@@ -19,8 +19,6 @@ fails, because each claim requires that its item has none yet.
 Pure.
 """
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from dataclasses import dataclass
 from math import inf

@@ -4,8 +4,6 @@ Each part belongs to one module.  Losing it can cost requests and retries, but n
 named without the queue's prefix, because the client's namespaces share the memory.
 """
 
-from __future__ import annotations
-
 from dataclasses import dataclass, field
 from typing import TypeAlias
 

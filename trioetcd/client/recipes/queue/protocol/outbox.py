@@ -17,8 +17,6 @@ write that a full quota would refuse.  Outcomes that free space write the reserv
 Pure.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 
 from trioetcd.client.recipes.queue.protocol.keys import QueueKeys

@@ -5,8 +5,6 @@ however late another arrives.  An outcome has several *forms*, from the preferre
 that a full quota, a full database or a narrow role is most likely to accept.
 """
 
-from __future__ import annotations
-
 from abc import ABC, abstractmethod
 from collections.abc import Sequence
 from dataclasses import dataclass, field

@@ -1,7 +1,5 @@
 """The arguments of `Client.queue`: in which order items run, and how they are retried."""
 
-from __future__ import annotations
-
 from contextlib import suppress
 from datetime import timedelta
 from math import inf

@@ -4,8 +4,6 @@ A claim adds two keys, so a full quota would refuse the very write that leads to
 Producers therefore keep a reserve of that size, which a worker can trade for one claim.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from contextlib import contextmanager
 

@@ -17,8 +17,6 @@ queue fails if any claim or record has been written since its view.
 Pure: callers pass the time.
 """
 
-from __future__ import annotations
-
 from collections import deque
 from collections.abc import Collection, Iterable
 from dataclasses import dataclass, field

@@ -20,8 +20,6 @@ refusal removes, so it never decides where an item is placed.
 Pure.
 """
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from dataclasses import dataclass
 from enum import Enum, auto

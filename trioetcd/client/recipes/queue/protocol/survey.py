@@ -11,8 +11,6 @@ those may have left the queue since, so a search reads them again before it uses
 Pure.  Items are named without the queue's prefix, because the client's namespaces share a survey.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 from dataclasses import dataclass, field
 from operator import itemgetter

@@ -1,7 +1,5 @@
 """What a consumer reads before it claims: all claims, the line, and the first few item keys."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterable, Sequence
 from itertools import chain

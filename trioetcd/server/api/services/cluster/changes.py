@@ -3,8 +3,6 @@
 Source: etcd server/etcdserver/server.go (configure, mayAddMember, mayRemoveMember).
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager
 from dataclasses import replace

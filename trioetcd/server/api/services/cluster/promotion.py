@@ -3,8 +3,6 @@
 Source: etcd server/etcdserver/server.go (PromoteMember).
 """
 
-from __future__ import annotations
-
 from collections.abc import Awaitable, Callable
 from contextlib import suppress
 
@@ -127,7 +125,7 @@ class PromotionForwarder:
                 try:
                     await self._promote_at_leader(member, client)
                     break
-                except (NotLeader, Unavailable, TimedOut):
+                except NotLeader, Unavailable, TimedOut:
                     await trio.sleep(RETRY_SECONDS)
         if waiting.cancelled_caught:
             raise RequestTimeout

@@ -3,8 +3,6 @@
 Source: etcd server/etcdserver/server.go (AddMember, UpdateMember).
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from contextlib import suppress
 

@@ -3,8 +3,6 @@
 Source: etcd server/etcdserver/server.go (RemoveMember).
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterable
 from contextlib import suppress
 

@@ -6,8 +6,6 @@ and when it is applied, by the membership alone, with the same result on all mem
 Source: etcd server/etcdserver/api/v3rpc/member.go.
 """
 
-from __future__ import annotations
-
 from functools import partial
 
 from trioetcd.actors.cluster.member import Member
