@@ -10,13 +10,11 @@ import inspect
 import time
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager
-from typing import Any, TypeVar
+from typing import Any
 
 import trio
 
 from tests.sim.checks.violations import Violation
-
-T = TypeVar("T")
 
 TIMEOUT_SECONDS = 60.0
 INTERVAL_SECONDS = 0.05
@@ -85,7 +83,7 @@ def _keeping_violations() -> Iterator[None]:
         raise
 
 
-def wait_until(
+def wait_until[T](
     condition: Callable[[], T],
     seconds: float = TIMEOUT_SECONDS,
     what: Description = "the condition",
@@ -101,7 +99,7 @@ def wait_until(
     return result
 
 
-def retry(
+def retry[T](
     function: Callable[[], T],
     errors: type[Exception] | tuple[type[Exception], ...],
     seconds: float = TIMEOUT_SECONDS,

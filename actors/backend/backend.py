@@ -12,7 +12,6 @@ Nothing here writes to the database or waits for a sync: `actor.py` decides when
 from bisect import bisect_left, bisect_right
 from collections.abc import Iterator, Sequence
 from itertools import accumulate
-from typing import TypeVar
 
 from trioetcd.actors.backend.buckets import ALL, CONSISTENT_INDEX, KEY, META, TERM
 from trioetcd.actors.backend.engine import Engine, Row
@@ -20,7 +19,6 @@ from trioetcd.actors.backend.errors import DatabaseDamaged
 from trioetcd.actors.backend.row_cache import RowCache
 from trioetcd.wire.support.invariant import invariant
 
-Change = TypeVar("Change", Row, tuple[bytes, bytes | None])
 ROW_BYTES = 96  # memory of one pending row, in addition to its key and value
 
 
@@ -288,7 +286,9 @@ def may_be_cut(rows: list[Row], limit: int, max_bytes: int) -> bool:
     return len(rows) >= limit or _size(rows) >= max_bytes
 
 
-def limit_bytes(rows: list[Change], max_bytes: int) -> list[Change]:
+def limit_bytes[Change: (Row, tuple[bytes, bytes | None])](
+    rows: list[Change], max_bytes: int
+) -> list[Change]:
     """Return the rows up to the one that brings their values to `max_bytes`."""
     if _size(rows) <= max_bytes:
         return rows

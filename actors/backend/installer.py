@@ -5,7 +5,6 @@ for a damaged database until then.  In both cases the uncommitted changes are dr
 """
 
 from collections.abc import Callable, Iterator
-from typing import TypeVar
 
 import trio
 
@@ -14,8 +13,6 @@ from trioetcd.actors.backend.room import FULL_DISK_PAUSE, Room
 from trioetcd.actors.backend.state import BackendState, DatabaseHealth
 from trioetcd.actors.kernel import Executor
 from trioetcd.wire.support.invariant import invariant
-
-T = TypeVar("T")
 
 
 class Installer:
@@ -61,7 +58,7 @@ class Installer:
         restore()
         self._state.set_intact()
 
-    async def _open_with_room(self, open_kept: Callable[[int], T], index: int) -> T:
+    async def _open_with_room[T](self, open_kept: Callable[[int], T], index: int) -> T:
         """Open a received database.  That takes a few pages, for which it waits on a full disk."""
         while True:
             try:

@@ -10,7 +10,6 @@ import random
 from collections.abc import Awaitable, Callable, Iterator
 from contextlib import suppress
 from dataclasses import dataclass
-from typing import TypeVar
 
 import trio
 
@@ -39,8 +38,6 @@ from trioetcd.actors.kernel import Executor
 from trioetcd.actors.mvcc.revision_times import RevisionTimes
 from trioetcd.actors.wal.disk import Disk
 from trioetcd.wire.support.log import Log
-
-T = TypeVar("T")
 
 # Times in seconds.
 POLL_INTERVAL = 0.5  # between checks for new entries, unless --backup-interval is shorter
@@ -107,7 +104,7 @@ class ArchiveAccess:
 
     # -- Calls to the destination
 
-    async def call(self, function: Callable[..., T], *args: object) -> T:
+    async def call[T](self, function: Callable[..., T], *args: object) -> T:
         """Call the destination on a thread.  Raises DestinationError."""
         with trio.move_on_after(CALL_TIMEOUT):
             return await self._executor.run(function, *args)

@@ -9,18 +9,16 @@ import queue
 import threading
 from collections.abc import Awaitable, Callable
 from contextlib import suppress
-from typing import Any, Protocol, TypeVar
+from typing import Any, Protocol
 
 import outcome
 import trio
-
-T = TypeVar("T")
 
 
 class Executor(Protocol):
     """Runs functions that block."""
 
-    async def run(self, function: Callable[..., T], *args: object) -> T:
+    async def run[T](self, function: Callable[..., T], *args: object) -> T:
         """Return what `function(*args)` returns, computed without blocking the event loop.
 
         A cancelled caller waits until the function has finished: it cannot be stopped half way, and
@@ -39,7 +37,7 @@ class StillRunning(Exception):
 class TimedExecutor(Executor, Protocol):
     """An executor for which the event loop can also wait, which costs much less than `run`."""
 
-    def run_within(self, seconds: float, function: Callable[[], T]) -> T:
+    def run_within[T](self, seconds: float, function: Callable[[], T]) -> T:
         """Return what `function()` returns, and block the event loop for at most `seconds`.
 
         Raises:
@@ -51,11 +49,11 @@ class TimedExecutor(Executor, Protocol):
 class InlineExecutor:
     """Runs the function at once on the event loop, for the simulator, which has no threads."""
 
-    async def run(self, function: Callable[..., T], *args: object) -> T:
+    async def run[T](self, function: Callable[..., T], *args: object) -> T:
         await trio.lowlevel.checkpoint()
         return function(*args)
 
-    def run_within(self, seconds: float, function: Callable[[], T]) -> T:
+    def run_within[T](self, seconds: float, function: Callable[[], T]) -> T:
         return function()
 
 
@@ -65,7 +63,7 @@ class ThreadExecutor:
     def __init__(self, threads: int) -> None:
         self._limiter = trio.CapacityLimiter(threads)
 
-    async def run(self, function: Callable[..., T], *args: object) -> T:
+    async def run[T](self, function: Callable[..., T], *args: object) -> T:
         return await trio.to_thread.run_sync(function, *args, limiter=self._limiter)
 
 
@@ -79,7 +77,7 @@ class AbandoningExecutor:
     def __init__(self, threads: int) -> None:
         self._limiter = trio.CapacityLimiter(threads)
 
-    async def run(self, function: Callable[..., T], *args: object) -> T:
+    async def run[T](self, function: Callable[..., T], *args: object) -> T:
         return await trio.to_thread.run_sync(
             function, *args, limiter=self._limiter, abandon_on_cancel=True
         )
@@ -120,7 +118,7 @@ class DedicatedThread:
         while (job := self._jobs.get()) is not None:
             job()
 
-    async def run(self, function: Callable[..., T], *args: object) -> T:
+    async def run[T](self, function: Callable[..., T], *args: object) -> T:
         task = trio.lowlevel.current_task()
 
         def job() -> None:
@@ -133,7 +131,7 @@ class DedicatedThread:
         result: outcome.Outcome[T] = await trio.lowlevel.wait_task_rescheduled(_cannot_abort)
         return result.unwrap()
 
-    def run_within(self, seconds: float, function: Callable[[], T]) -> T:
+    def run_within[T](self, seconds: float, function: Callable[[], T]) -> T:
         """See `TimedExecutor`."""
         results: queue.SimpleQueue[outcome.Outcome[T]] = queue.SimpleQueue()
         self._jobs.put(lambda: results.put(outcome.capture(function)))

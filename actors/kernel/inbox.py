@@ -15,14 +15,12 @@ Source: Erlang/OTP mailboxes and gen_server.
 import math
 from collections.abc import Awaitable, Callable, Sequence
 from dataclasses import dataclass, field
-from typing import Any, Generic, Protocol, Self, TypeAlias, TypeVar, cast
+from typing import Any, Protocol, Self, TypeAlias, cast
 
 import outcome
 import trio
 
 from trioetcd.wire.support.invariant import invariant
-
-T = TypeVar("T")
 
 Continuation: TypeAlias = Callable[[], Awaitable[object]]
 """The part of a step that has to wait, for a thread or for another actor."""
@@ -85,7 +83,7 @@ class Inbox:
 
     # Sending
 
-    async def call(self, message: Call[T]) -> T:
+    async def call[T](self, message: Call[T]) -> T:
         """Send a call and wait for its reply.
 
         Raises:
@@ -320,7 +318,7 @@ class ActorStopped(Exception):
     """The actor stopped before it replied. It may or may not have acted on the call."""
 
 
-class Reply(Generic[T]):
+class Reply[T]:
     """The response to one call: a value or an error. Source: Erlang/OTP gen_server:reply.
 
     Invariant: it is given at most once, and a waiting task is woken exactly once.
@@ -416,7 +414,7 @@ class Reply(Generic[T]):
 
 
 @dataclass(frozen=True, slots=True)
-class Call(Generic[T]):
+class Call[T]:
     """A message that gets a reply; subclasses add the request."""
 
     reply: Reply[T] = field(kw_only=True, repr=False, compare=False, default_factory=Reply)

@@ -14,7 +14,6 @@ import heapq
 import math
 from collections.abc import Callable, Iterable
 from dataclasses import dataclass
-from typing import Generic, TypeVar
 
 from trioetcd.actors.lease.table import LeaseChanges, LeaseID
 from trioetcd.wire.errors import LeaseNotFound, NotPrimaryLessor
@@ -29,7 +28,6 @@ EXPIRIES_PER_SECOND_PROMOTED = (
 REQUEUE_AHEAD = 0.1  # seconds; the entries of renewed leases are moved this much before their time
 SPREAD_FROM = 1000  # leases; fewer than that cannot exceed the rate for long
 CHECKPOINT_BATCH = 1000  # leases in one LeaseCheckpoint entry
-T = TypeVar("T")
 
 SWEEP_FROM = 64  # entries; in a smaller heap, stale entries cost less than a sweep
 NEVER = float("inf")
@@ -300,7 +298,7 @@ def _deadline(lease: QueuedLease) -> float:
     return lease.deadline
 
 
-class Schedule(Generic[T]):
+class Schedule[T]:
     """Items by time, the earliest first.  Items of equal times are in the order of their insertion.
 
     Entries are never searched for or moved.  When an item dies, its entry stays in the heap until

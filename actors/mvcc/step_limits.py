@@ -10,13 +10,12 @@ Incremental work is a generator.  It yields after each slice and returns its res
 
 from bisect import bisect_left, bisect_right
 from collections.abc import Generator, Iterator, Sequence
-from typing import Any, TypeAlias, TypeVar
+from typing import Any
 
 SLICE_BYTES = 4 << 20  # of rows that one step reads, however few they are: 1 to 2 ms
 SLICE_OPERATIONS = 250  # of a transaction, checked or executed in one step: 1 to 3 ms
 
-T = TypeVar("T")
-Slices: TypeAlias = Generator[None, None, T]
+type Slices[T] = Generator[None, None, T]
 
 
 class StepLimitExceeded(Exception):
@@ -34,7 +33,7 @@ class NeedsIncrementalRun(Exception):
         self.work = work
 
 
-def run_to_end(work: Slices[T]) -> T:
+def run_to_end[T](work: Slices[T]) -> T:
     """Run all slices in one step, and return the result."""
     while True:
         try:
@@ -52,7 +51,7 @@ SAMPLES_PER_SLICE = 16  # of SORTED_ITEMS: enough for slices of similar sizes
 DISTRIBUTED_ITEMS = 5000  # assigned to slices in one step: 2 ms
 
 
-def sort_in_slices(
+def sort_in_slices[T](
     items: Sequence[T], values: Sequence[Any], *, descending: bool = False
 ) -> Iterator[list[T]]:
     """Yield `items` in the order of their `values`, in slices.

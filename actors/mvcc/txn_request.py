@@ -8,7 +8,7 @@ Source: etcd api/etcdserverpb/rpc.proto; protobuf encoding guide.
 """
 
 from collections.abc import Callable, Iterator, Sequence
-from typing import Any, Generic, TypeVar
+from typing import Any
 
 from google.protobuf.message import DecodeError
 
@@ -27,10 +27,8 @@ TARGET_FIELDS = {  # which have the same name in Compare and in KeyValue
     LEASE: "lease",
 }
 
-T = TypeVar("T")
 
-
-class _Converted(Generic[T]):
+class _Converted[T]:
     """A repeated field whose elements become tuples while it is iterated.
 
     A transaction may have too many operations to convert them all in one step.

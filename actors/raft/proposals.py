@@ -20,7 +20,7 @@ import math
 from collections import deque
 from collections.abc import Callable, Sequence
 from dataclasses import dataclass
-from typing import Generic, NamedTuple, Protocol, TypeVar
+from typing import NamedTuple, Protocol
 
 from trioetcd.actors.raft.core.errors import ConfChangeRefused, RaftRefusal, TooManyUncommitted
 from trioetcd.actors.raft.core.raft import Raft
@@ -51,8 +51,6 @@ REFUSAL_OF_REASON: dict[int, type[RaftRefusal]] = {
     DeclineReason.TOO_MUCH: TooManyUncommitted,
     DeclineReason.NOT_LEGAL: ConfChangeRefused,
 }
-
-P = TypeVar("P")
 
 
 class Proposal(Protocol):
@@ -579,7 +577,7 @@ class ForwardedProposals:
         return change.id if isinstance(change, ConfChange) else 0
 
 
-class ProposalQueue(Generic[P]):
+class ProposalQueue[P]:
     """Proposals that wait for a leader that accepts them, in order of arrival.
 
     Invariant: `_bytes` is the sum of the queued sizes.

@@ -10,7 +10,7 @@ from collections.abc import Iterable, Sequence
 from dataclasses import dataclass
 from enum import IntEnum
 from operator import itemgetter
-from typing import NamedTuple, Protocol, TypeAlias, TypeVar
+from typing import NamedTuple, Protocol, TypeAlias
 
 from google.protobuf.message import DecodeError
 
@@ -356,14 +356,12 @@ def _parse(
         raise ConfChangeMalformed(str(error)) from error
 
 
-T_contra = TypeVar("T_contra", contravariant=True)
-
 Result: TypeAlias = tuple[int, bytes] | EtcdError
 """Result of an applied entry: the store's revision and the response's body, or the error."""
 Results: TypeAlias = list[Result]
 
 
-class ReplySlot(Protocol[T_contra]):
+class ReplySlot[T_contra](Protocol):
     """Receives the one response that a caller waits for; `kernel.Reply` implements it."""
 
     @property

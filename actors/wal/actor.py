@@ -21,7 +21,6 @@ from collections.abc import Awaitable, Callable, Iterator
 from contextlib import contextmanager, suppress
 from dataclasses import dataclass
 from functools import partial
-from typing import TypeVar
 
 import trio
 
@@ -43,8 +42,6 @@ SLOW_SYNC = 1.0  # an fdatasync of more seconds is logged; etcd's value
 AFTER_LARGE_WRITES_SECONDS = 5.0  # in which the kernel writes back what it has cached
 RECORD_END_SECONDS = 0.5  # after a sync; recording the end costs one more
 FULL_DISK_PAUSE = 0.2  # seconds between attempts
-
-T = TypeVar("T")
 
 
 # Messages
@@ -287,7 +284,9 @@ class _Wal:
         self._ends.synced()
         self._log.info("created a new WAL segment", path=self._writer.path)
 
-    async def _with_room(self, function: Callable[[], T], full: type[DiskFull] = NotWritten) -> T:
+    async def _with_room[T](
+        self, function: Callable[[], T], full: type[DiskFull] = NotWritten
+    ) -> T:
         """Like `_on_executor`, but repeat the function for as long as it raises `full`."""
         is_logged = False
         while True:
@@ -302,7 +301,7 @@ class _Wal:
                 is_logged = True
             await trio.sleep(FULL_DISK_PAUSE)
 
-    async def _on_executor(self, function: Callable[..., T], *args: object) -> T:
+    async def _on_executor[T](self, function: Callable[..., T], *args: object) -> T:
         """Run a function on the executor to its end, even if the actor is cancelled."""
         with trio.CancelScope(shield=True):
             result = await self._executor.run(function, *args)

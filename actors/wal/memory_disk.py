@@ -5,7 +5,6 @@ Everything is lost when the member exits, so nothing is synced.
 
 import errno
 import os.path
-from typing import Generic, TypeVar
 
 from trioetcd.actors.wal.disk import DataDirLocked, Space
 
@@ -30,10 +29,7 @@ class FileContent:
         self.size = size
 
 
-C = TypeVar("C", bound=FileContent)
-
-
-class FileTree(Generic[C]):
+class FileTree[C: FileContent]:
     """Files, directories and locks by name."""
 
     def __init__(self) -> None:
@@ -166,7 +162,7 @@ def put(into: bytearray, offset: int, data: bytes | bytearray) -> None:
     into[offset : offset + len(data)] = data
 
 
-def move(names: dict[str, C], old: str, new: str) -> None:
+def move[C: FileContent](names: dict[str, C], old: str, new: str) -> None:
     """Rename a file, or a directory with everything in it."""
     for name in [name for name in names if is_under(name, old)]:
         names[new + name[len(old) :]] = names.pop(name)

@@ -9,7 +9,7 @@ from collections.abc import Callable, Generator, Iterator, Sequence
 from contextlib import closing, contextmanager, suppress
 from dataclasses import dataclass, field, replace
 from itertools import islice, zip_longest
-from typing import NamedTuple, TypeVar
+from typing import NamedTuple
 
 from google.protobuf.message import DecodeError
 
@@ -37,8 +37,6 @@ from trioetcd.actors.wal.segments import (
 
 RECENT_BYTES = 16 << 20  # of applied entries whose data are kept, for followers that lack them
 MAX_DAMAGED_PLACES = 16  # that `read_past_damage` skips; each costs a pass over a segment
-
-T = TypeVar("T")
 
 
 class SnapshotUnknown(SegmentsBroken):
@@ -144,7 +142,7 @@ def read_metadata(disk: Disk, directory: str) -> bytes | None:
         return next(found, None)
 
 
-def _readable(
+def _readable[T](
     disk: Disk, directory: str, wanted: Kind, parse: Callable[[bytes], T]
 ) -> Generator[T, None, None]:
     """Yield the records of one kind, from each segment up to its damage, newest first."""

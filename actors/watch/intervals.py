@@ -11,14 +11,12 @@ Pure.  Source: Cormen et al., Introduction to Algorithms, "Interval trees"; etcd
 """
 
 from collections.abc import Iterable
-from typing import Any, Generic, TypeVar
+from typing import Any
 
 from trioetcd.actors.mvcc.key_set import KeySet
 
-T = TypeVar("T")
 
-
-class _Node(Generic[T]):
+class _Node[T]:
     """A range and its subtree.
 
     Invariant: `height` and `max_end` are right for the subtree, and the heights of its two sides
@@ -49,7 +47,7 @@ _EMPTY: _Node[Any] = _Node.__new__(_Node)
 _EMPTY.height, _EMPTY.max_end = 0, b""
 
 
-class IntervalTree(Generic[T]):
+class IntervalTree[T]:
     """A map from ranges to values.  An end of None means that the range has no end."""
 
     def __init__(self) -> None:
@@ -110,7 +108,7 @@ class IntervalTree(Generic[T]):
         return found
 
 
-def _insert(node: _Node[T], new: _Node[T]) -> _Node[T]:
+def _insert[T](node: _Node[T], new: _Node[T]) -> _Node[T]:
     if node is _EMPTY:
         return new
     if new.end > node.max_end:
@@ -123,7 +121,7 @@ def _insert(node: _Node[T], new: _Node[T]) -> _Node[T]:
     return node if child.height < node.height else _balanced(node)
 
 
-def _remove(node: _Node[T], start: bytes, end: bytes) -> _Node[T]:
+def _remove[T](node: _Node[T], start: bytes, end: bytes) -> _Node[T]:
     if start == node.start and end == node.end:
         if node.left is _EMPTY:
             return node.right
@@ -141,7 +139,7 @@ def _remove(node: _Node[T], start: bytes, end: bytes) -> _Node[T]:
     return _balanced(node)
 
 
-def _balanced(node: _Node[T]) -> _Node[T]:
+def _balanced[T](node: _Node[T]) -> _Node[T]:
     """Return the root of the subtree after balancing it."""
     lean = node.left.height - node.right.height
     if lean > 1:
@@ -156,7 +154,7 @@ def _balanced(node: _Node[T]) -> _Node[T]:
     return node
 
 
-def _rotated_right(node: _Node[T]) -> _Node[T]:
+def _rotated_right[T](node: _Node[T]) -> _Node[T]:
     top = node.left
     node.left, top.right = top.right, node
     node.refresh()
@@ -164,7 +162,7 @@ def _rotated_right(node: _Node[T]) -> _Node[T]:
     return top
 
 
-def _rotated_left(node: _Node[T]) -> _Node[T]:
+def _rotated_left[T](node: _Node[T]) -> _Node[T]:
     top = node.right
     node.right, top.left = top.left, node
     node.refresh()

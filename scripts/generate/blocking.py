@@ -9,7 +9,7 @@ import inspect
 import re
 import subprocess
 import sys
-from annotationlib import Format, get_annotations
+from annotationlib import Format, call_evaluate_function, get_annotations
 from collections.abc import Callable, Iterator
 from math import inf
 from pathlib import Path
@@ -32,8 +32,6 @@ TARGET = ROOT / "trioetcd" / "blocking" / "interface.pyi"
 HEAD = '''"""The blocking client's types.  Made by scripts/generate/blocking.py; do not edit."""
 
 {imports}
-T = TypeVar("T")
-A = TypeVar("A", bound=Message)
 '''
 ATTRIBUTES = {  # set by `__init__`, where no dataclass tells them
     "Cache": {"prefix": "bytes", "revision": "int"},
@@ -46,9 +44,7 @@ ATTRIBUTES = {  # set by `__init__`, where no dataclass tells them
 ELSEWHERE = {  # names that no class tells the module of
     "Message": "google.protobuf.message",
     "TracebackType": "types",
-    **dict.fromkeys(
-        ("Any", "Generic", "Literal", "Self", "TypeVar", "Unpack", "overload"), "typing"
-    ),
+    **dict.fromkeys(("Any", "Literal", "Self", "Unpack", "overload"), "typing"),
     **dict.fromkeys(("AbstractContextManager",), "contextlib"),
     **dict.fromkeys(("Callable", "Iterator", "Sequence", "Mapping", "Iterable"), "collections.abc"),
     **dict.fromkeys(("timedelta", "tzinfo"), "datetime"),
@@ -103,8 +99,8 @@ def proxied(kind: type) -> bool:
 
 
 def text_of(kind: type) -> str:
-    base = "(Generic[T])" if getattr(kind, "__parameters__", ()) else ""
-    lines = [f"class {kind.__name__}{base}:", *doc_lines(kind.__doc__), *attribute_lines(kind)]
+    heading = f"class {kind.__name__}{type_parameters(kind)}:"
+    lines = [heading, *doc_lines(kind.__doc__), *attribute_lines(kind)]
     generic = {str(name): word for name, word in type_arguments(kind)}
     for name in dir(kind):
         member = inspect.getattr_static(kind, name)
@@ -131,6 +127,15 @@ def text_of(kind: type) -> str:
     for name, word in generic.items():
         text = re.sub(rf"(?<=-> ){name}\b", word, text)
     return text
+
+
+def type_parameters(generic: Any) -> str:
+    """Those of a class or a function, in brackets, as its definition has them."""
+    shown = []
+    for one in generic.__type_params__:
+        bound = one.evaluate_bound and call_evaluate_function(one.evaluate_bound, Format.STRING)
+        shown.append(f"{one}: {bound}" if bound else str(one))
+    return f"[{', '.join(shown)}]" if shown else ""
 
 
 def type_arguments(kind: type) -> Iterator[tuple[Any, str]]:
@@ -196,7 +201,7 @@ def signature(function: Callable[..., Any]) -> str:
         kind = "" if one.annotation is one.empty else f": {one.annotation}"
         default = "" if one.default is one.empty else f" = {plain(one.default)}"
         shown.append(f"{stars}{one.name}{kind}{default}")
-    return f"({', '.join(shown)}) -> {found.return_annotation}"
+    return f"{type_parameters(function)}({', '.join(shown)}) -> {found.return_annotation}"
 
 
 def plain(value: object) -> str:
@@ -207,7 +212,7 @@ def plain(value: object) -> str:
 
 def imports(text: str, own: set[str]) -> str:
     """For every name that the code has; docstrings have none."""
-    code = re.sub(r'""".*?"""', "", text, flags=re.DOTALL) + " TypeVar Message"
+    code = re.sub(r'""".*?"""', "", text, flags=re.DOTALL)
     code = re.sub(r"'[^']*'|\"[^\"]*\"", "", code)
     homes: dict[str, set[str]] = {}
     for name in set(re.findall(r"(?<![\w.])[A-Za-z_]\w*", code)) - own - {"A", "T"}:
@@ -221,7 +226,7 @@ def imports(text: str, own: set[str]) -> str:
 
 def home_of(name: str) -> str | None:
     """The client's module that defines a class or an alias of types."""
-    defined = re.compile(rf"^(class {name}\b|{name}(: TypeAlias)? = )", re.MULTILINE)
+    defined = re.compile(rf"^((class|type) {name}\b|{name} = )", re.MULTILINE)
     homes = (path for path in sorted(CLIENT.rglob("*.py")) if defined.search(path.read_text()))
     return next((".".join(home.relative_to(ROOT).with_suffix("").parts) for home in homes), None)
 

@@ -17,7 +17,7 @@ sys.path.insert(0, str(ROOT))
 
 from scripts.generate.help_pages import help_file  # noqa: E402
 from trioetcd.cli import help_pages, pflag  # noqa: E402
-from trioetcd.cli.command import Catalog, Command, Run  # noqa: E402
+from trioetcd.cli.command import Catalog, Command  # noqa: E402
 from trioetcd.cli.console import ABORTED  # noqa: E402
 from trioetcd.cli.ctl import command as ctl  # noqa: E402
 from trioetcd.cli.ctl.flags import GLOBAL  # noqa: E402
@@ -287,7 +287,9 @@ def commands_page() -> str:
     return "".join(parts)
 
 
-def program_sections(program: str, catalog: Catalog[Run], shared: pflag.Flags) -> Iterator[str]:
+def program_sections[Run](
+    program: str, catalog: Catalog[Run], shared: pflag.Flags
+) -> Iterator[str]:
     yield f"\n## `trioetcd {program}`\n"
     for task, commands in catalog.by_task().items():
         rows = (
@@ -298,7 +300,7 @@ def program_sections(program: str, catalog: Catalog[Run], shared: pflag.Flags) -
     yield f"\n### Flags of every `{program}` command\n\n{flag_table(shared)}"
 
 
-def flag_sections(program: str, commands: Sequence[Command[Run]]) -> Iterator[str]:
+def flag_sections[Run](program: str, commands: Sequence[Command[Run]]) -> Iterator[str]:
     """A table for each command that has flags.  Commands with the same flags share a table."""
     names: dict[str, list[str]] = {}
     for command in commands:

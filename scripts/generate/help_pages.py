@@ -6,7 +6,7 @@ Every page has the layout of Go's cobra: a description, the usage, commands, and
 from collections.abc import Iterator, Mapping, Sequence
 
 from trioetcd.cli import pflag
-from trioetcd.cli.command import Catalog, Command, Run
+from trioetcd.cli.command import Catalog, Command
 from trioetcd.cli.ctl.command import CATALOG as CTL
 from trioetcd.cli.ctl.flags import GLOBAL as CTL_FLAGS
 from trioetcd.cli.help_pages import PROGRAM, TITLE
@@ -47,7 +47,7 @@ def _pages() -> Iterator[Page]:
     yield from _program("util", "Works on files, without a server", UTIL, UTIL_FLAGS, few)
 
 
-def _program(
+def _program[Run](
     name: str, about: str, catalog: Catalog[Run], shared: pflag.Flags, footer: str
 ) -> Iterator[Page]:
     """The pages of a program, its groups and its commands.  `footer` ends all but the first."""
@@ -72,7 +72,7 @@ def _page(about: str, usage: str, *sections: str) -> str:
     return "\n".join(filter(None, parts))
 
 
-def _commands(tasks: Mapping[str, Sequence[Command[Run]]]) -> Iterator[str]:
+def _commands[Run](tasks: Mapping[str, Sequence[Command[Run]]]) -> Iterator[str]:
     width = max(len(one.name) for commands in tasks.values() for one in commands) + 2
     for task, commands in tasks.items():
         yield f"{task}:\n" + "".join(f"  {one.name:<{width}}{one.short}\n" for one in commands)

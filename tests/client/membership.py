@@ -1,14 +1,11 @@
 """Changes of membership that also work on Go's etcd."""
 
 from collections.abc import Awaitable, Callable
-from typing import TypeVar
 
 import trio
 
-T = TypeVar("T")
 
-
-async def changed(change: Callable[[], Awaitable[T]]) -> T:
+async def changed[T](change: Callable[[], Awaitable[T]]) -> T:
     """Go's members drop a change that follows another too closely, and never answer: raft.go,
     "ignoring conf change".  Then it was not made."""
     while True:

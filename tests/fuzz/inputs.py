@@ -3,7 +3,6 @@
 import random
 import re
 from collections.abc import Callable, Iterable
-from typing import TypeVar
 
 from google.protobuf.message import Message
 from google.protobuf.message_factory import GetMessageClass
@@ -15,7 +14,6 @@ SEPARATOR = b"\xf5|\xf5"
 OPEN, CLOSE = b"\xf5(", b"\xf5)"
 
 Check = Callable[[bytes], None]
-M = TypeVar("M", bound=Message)
 
 
 class Choice:
@@ -69,7 +67,7 @@ def text_of(data: bytes) -> str:
     return data.decode(errors="surrogateescape")
 
 
-def filled(kind: type[M], depth: int = 2) -> M:
+def filled[M: Message](kind: type[M], depth: int = 2) -> M:
     """Return a message in which every field is set, with nested messages down to `depth`."""
     fields = {}
     for field in kind.DESCRIPTOR.fields:

@@ -15,7 +15,7 @@ from collections.abc import Callable, Iterator, Sequence
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import contextmanager, suppress
 from pathlib import Path
-from typing import Any, TypeVar
+from typing import Any
 from urllib.request import urlopen
 
 import trioetcd.blocking
@@ -30,7 +30,6 @@ from trioetcd.errors import EtcdError
 LOOK_SECONDS = 0.1
 HASH_SECONDS = 120  # for a member to hash a large database
 PREFIX = "load/"
-T = TypeVar("T")
 
 
 class MovingCluster:
@@ -184,7 +183,7 @@ class MovingCluster:
         shown = json.loads(self._until(lambda: self.etcdctl("member", "list", "-w", "json")))
         return {member.get("name", ""): f"{member['ID']:x}" for member in shown["members"]}
 
-    def _until(self, done: Callable[[], T]) -> T:
+    def _until[T](self, done: Callable[[], T]) -> T:
         """Again while the cluster refuses it for its health's sake, or is busy."""
         try:
             return retry(done, Exception, Server.ready_seconds, interval=LOOK_SECONDS)

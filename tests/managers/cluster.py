@@ -2,7 +2,7 @@
 
 from collections.abc import Awaitable, Callable, Sequence
 from itertools import count
-from typing import Any, NamedTuple, TypeVar
+from typing import Any, NamedTuple
 
 import trio
 
@@ -11,8 +11,6 @@ from tests.polling import NotInTime
 from tests.sim.checks.violations import Stall, WrongResult
 from tests.sim.workloads.rpc import Connection
 from trioetcd.wire.errors import EtcdError
-
-T = TypeVar("T")
 
 CALL_SECONDS = 8.0  # more than a server's request timeout
 RETRY_SECONDS = 0.3
@@ -157,7 +155,7 @@ class Cluster:
         return await _insist(machine, method, lambda connection: connection.call(method, **fields))
 
 
-async def _insist(machine: Machine, what: str, call: Callable[[Connection], Awaitable[T]]) -> T:
+async def _insist[T](machine: Machine, what: str, call: Callable[[Connection], Awaitable[T]]) -> T:
     deadline = trio.current_time() + STEP_SECONDS
     while True:
         if not machine.is_running:

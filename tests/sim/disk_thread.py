@@ -3,7 +3,6 @@
 import random
 from collections.abc import Callable
 from functools import partial
-from typing import TypeVar
 
 import outcome
 import trio
@@ -11,8 +10,6 @@ import trio
 from tests.sim.process import PausableProcess
 from trioetcd.actors.kernel.executor import StillRunning
 from trioetcd.testing.machine import Mount
-
-T = TypeVar("T")
 
 SWITCH_SECONDS = 0.001  # on average, for a job to reach the thread, and for its result to return
 LOOK_SECONDS = 0.25  # within which a hung job notices that the hang or the process has ended
@@ -34,13 +31,13 @@ class DiskThread:
         self.hangs_until = 0.0  # no job begins before this time, as on a hung disk of its own
         self.delayed_jobs = 0
 
-    async def run(self, function: Callable[..., T], *args: object) -> T:
+    async def run[T](self, function: Callable[..., T], *args: object) -> T:
         async with self._turn:
             with trio.CancelScope(shield=True):
                 result = await self._run(partial(function, *args))
         return result.unwrap()
 
-    def run_within(self, seconds: float, function: Callable[[], T]) -> T:
+    def run_within[T](self, seconds: float, function: Callable[[], T]) -> T:
         """Block the process for a job with one sync.  Raises StillRunning if that takes longer."""
         hangs = max(0.0, self._mount.hangs_until - trio.current_time())
         if self._turn.locked() or self._mount.sync_seconds + hangs > seconds:
@@ -49,7 +46,7 @@ class DiskThread:
             raise StillRunning(partial(self.run, function))
         return function()
 
-    async def _run(self, job: partial[T]) -> outcome.Outcome[T]:
+    async def _run[T](self, job: partial[T]) -> outcome.Outcome[T]:
         mount, name = self._mount, _name_of(job)
         await trio.sleep(self._rng.expovariate(1 / SWITCH_SECONDS))
         while trio.current_time() < self.hangs_until and not mount.is_gone:
@@ -68,5 +65,5 @@ class DiskThread:
         return result
 
 
-def _name_of(job: partial[T]) -> str:
+def _name_of[T](job: partial[T]) -> str:
     return getattr(job.func, "__qualname__", "")

@@ -15,7 +15,7 @@ import heapq
 from collections.abc import Callable, Iterator
 from contextlib import ExitStack, contextmanager
 from contextvars import ContextVar
-from typing import Any, TypeVar
+from typing import Any
 from unittest.mock import patch
 
 import outcome
@@ -23,8 +23,6 @@ import trio
 from trio._core import _run
 
 from trioetcd.testing.machine import Process
-
-T = TypeVar("T")
 
 current_process: ContextVar[PausableProcess] = ContextVar("process")
 _still: dict[PausableProcess, None] = {}
@@ -95,7 +93,7 @@ class PausableProcess(Process):
         else:
             self._behind -= seconds
 
-    def on_thread(
+    def on_thread[T](
         self, seconds: float, function: Callable[..., T], *args: object
     ) -> outcome.Outcome[T]:
         """Run work that a thread began so long ago.  Each blocking call advances its clock."""

@@ -24,9 +24,9 @@ call raises `LeaseLost`, and it is cancelled again.
 from collections.abc import AsyncIterator, Awaitable, Callable, Sequence
 from contextlib import AbstractAsyncContextManager, asynccontextmanager
 from functools import partial, update_wrapper
-from typing import TYPE_CHECKING, Any, TypeVarTuple
+from typing import TYPE_CHECKING, Any
 
-from trioetcd.aio._proxies import Block, P, T, ValueBlock, _proxy_of, in_asyncio, run
+from trioetcd.aio._proxies import Block, ValueBlock, _proxy_of, in_asyncio, run
 from trioetcd.aio._proxies import proxy_of_async_methods as proxy_of_async_methods
 from trioetcd.client import client as trio_client
 from trioetcd.client import opening
@@ -43,7 +43,6 @@ if TYPE_CHECKING:
     from trioetcd.server.config.node_settings import NodeSettings
     from trioetcd.wire.tls.settings import TLSSettings
 
-Ts = TypeVarTuple("Ts")
 
 __all__ = ["Client", "Node", "open_client", "open_node", "run_in_trio"]
 
@@ -107,7 +106,7 @@ class Node:
         await run(partial(self._member.thread.call, self._member.leave), is_first=True)
 
 
-async def run_in_trio(
+async def run_in_trio[*Ts, T](
     node: "TrioNode",
     function: Callable[[Client, *Ts], Awaitable[T]],
     *arguments: *Ts,
@@ -131,7 +130,7 @@ async def run_in_trio(
         return await run_asyncio(partial(function, in_asyncio(client), *arguments))
 
 
-def _asyncio_opener(
+def _asyncio_opener[**P, T](
     opened: Callable[P, AbstractAsyncContextManager[T]],
 ) -> Callable[P, AbstractAsyncContextManager[T]]:
     """Wrap the Trio client's `open_client` for asyncio, keeping its signature and types."""

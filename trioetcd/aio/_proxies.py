@@ -8,7 +8,7 @@ from collections.abc import AsyncIterator, Awaitable, Callable, Iterable
 from contextlib import AbstractAsyncContextManager, nullcontext, suppress
 from functools import cache, partial, wraps
 from types import TracebackType
-from typing import Any, ParamSpec, TypeVar
+from typing import Any
 
 import trio
 
@@ -31,9 +31,6 @@ from trioetcd.client.value_stream import open_values
 from trioetcd.process.interrupts import Undisturbed
 from trioetcd.wire.support.tasks import is_in_trio
 from trioetcd.wire.support.unentered import AsyncUnentered, UnenteredCollection, Usage, usage_of
-
-P = ParamSpec("P")
-T = TypeVar("T")
 
 
 class Block:
@@ -317,7 +314,7 @@ def _callable_from_trio(function: Callable[..., Any]) -> Callable[..., Any]:
     return called
 
 
-def run(
+def run[T](
     function: Callable[[], Awaitable[T]],
     *,
     on_loss: Callable[[], object] = lambda: None,

@@ -21,7 +21,7 @@ from datetime import timedelta
 from functools import partial, wraps
 from math import inf
 from types import TracebackType
-from typing import Any, Self, TypeVar, Unpack
+from typing import Any, Self, Unpack
 
 import trioetcd.client
 from trioetcd.blocking import reopening
@@ -56,7 +56,6 @@ from trioetcd.wire.net.network import RealNetwork
 from trioetcd.wire.support.unentered import Usage
 
 STATELESS_RECIPES = {"queue", "priority_queue", "barrier", "double_barrier", "schedule_control"}
-T = TypeVar("T")
 
 
 class Opened(Proxy):
@@ -186,7 +185,7 @@ class Opened(Proxy):
             prefix, CACHE, lambda client, old: open_cache(client, prefix, old, wait=wait)
         )
 
-    def settings(
+    def settings[T](
         self, prefix: Data, kind: type[T], *, wait: float | timedelta = 0, fallback: T | None = None
     ) -> Startable[Settings[T]]:
         """`with`: the keys with this prefix as one object.  See `trioetcd.Client.settings`.

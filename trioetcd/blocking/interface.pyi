@@ -23,18 +23,15 @@ from trioetcd.client.recipes.schedule.scheduled_job import ScheduledJob
 from trioetcd.client.recipes.stm import Isolation
 from trioetcd.client.transport.endpoints import Kind, Retry
 from trioetcd.client.transport.tracing import Tracing
-from trioetcd.client.txn import AnyCondition, Deleted, Operation, Order, Put, Txn
-from trioetcd.client.values import AnyLease, Data, KeyValue, Listing, Value
+from trioetcd.client.txn import Deleted, Order, Put, Txn
+from trioetcd.client.values import KeyValue, Listing
 from trioetcd.client.watch import Batch
 from trioetcd.errors import EtcdError
 from trioetcd.wire.pb import etcdserverpb
 from trioetcd.wire.tls.factory import TLSSettings
 from types import TracebackType
-from typing import Generic, Self, TypeVar, Unpack, overload
+from typing import Self, Unpack, overload
 from uuid import UUID
-
-T = TypeVar("T")
-A = TypeVar("A", bound=Message)
 
 class Auth:
     """The methods of `client.auth`, which manage users, roles and permissions.
@@ -147,7 +144,7 @@ class Cache:
     @overload
     def get(self, key: Data) -> KeyValue | None: ...
     @overload
-    def get(self, key: Data, default: T) -> KeyValue | T: ...
+    def get[T](self, key: Data, default: T) -> KeyValue | T: ...
     def items(self) -> list[tuple[bytes, KeyValue]]:
         """Return all pairs of a key and its `KeyValue`, in key order.
 
@@ -220,7 +217,7 @@ class Client:
     that cancels the block.  In blocking code, the block's calls raise the error, and `is_lost`
     becomes true.
     """
-    def answers(self, path: str, request: Message, kind: Kind[A]) -> list[A]:
+    def answers[A: Message](self, path: str, request: Message, kind: Kind[A]) -> list[A]:
         """Call a streaming gRPC method by its path, and return all its responses as a list."""
     @property
     def auth(self) -> Auth:
@@ -238,7 +235,9 @@ class Client:
         In a forked child its first use waits up to a second for the current keys.  Until they
         arrive it has its parent's, and a growing `staleness`.
         """
-    def call(self, path: str, request: Message, kind: Kind[A], *, is_write: bool = False) -> A:
+    def call[A: Message](
+        self, path: str, request: Message, kind: Kind[A], *, is_write: bool = False
+    ) -> A:
         """Call any gRPC method by its path, such as "/etcdserverpb.KV/Range".
 
         `kind` is the protobuf class of the response.  Set `is_write` if the method changes
@@ -670,14 +669,14 @@ class Client:
         self, name: Data, size: int, *, ttl: float | timedelta = 60, wait: float | timedelta = ...
     ) -> Lock:
         """A lock for up to `size` holders at a time.  See `trioetcd.Client.semaphore`."""
-    def settings(
+    def settings[T](
         self, prefix: Data, kind: type[T], *, wait: float | timedelta = 0, fallback: T | None = None
     ) -> Startable[Settings[T]]:
         """`with`: the keys with this prefix as one object.  See `trioetcd.Client.settings`.
 
         In a forked child it behaves like a `cache`; while the keys are invalid it has its parent's.
         """
-    def stm(
+    def stm[T](
         self,
         function: Callable[[STM], T],
         *,
@@ -1437,7 +1436,7 @@ class ScheduleControl:
     def status(self) -> ScheduleStatus | None:
         """Return the schedule's times and last runs, or None if there is no such schedule."""
 
-class Settings(Generic[T]):
+class Settings[T]:
     """The result of `Client.settings`, whose `current` object is replaced when the keys change.
 
     Invariant: `current` was parsed from the keys of a single revision, unless it is the fallback.

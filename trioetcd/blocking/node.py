@@ -4,7 +4,7 @@ from collections.abc import Awaitable, Callable, Sequence
 from contextlib import ExitStack, suppress
 from functools import partial
 from types import TracebackType
-from typing import TYPE_CHECKING, Any, Self, TypeVar
+from typing import TYPE_CHECKING, Any, Self
 from weakref import WeakSet
 
 from trioetcd.blocking.client import Client as ClientProxy
@@ -17,8 +17,6 @@ if TYPE_CHECKING:
     from trioetcd.client.transport.tracing import Tracing
     from trioetcd.server.config.node_settings import NodeSettings
     from trioetcd.wire.tls.settings import TLSSettings
-
-T = TypeVar("T")
 
 
 def open_node(
@@ -153,7 +151,7 @@ class _ClientPortal(Portal):
         super().__init__(loop)
         self._member = member
 
-    def run(self, function: Callable[[], Awaitable[T]], *, is_limited: bool = True) -> T:
+    def run[T](self, function: Callable[[], Awaitable[T]], *, is_limited: bool = True) -> T:
         try:
             return super().run(function, is_limited=is_limited)
         except SYMPTOMS as error:

@@ -3,7 +3,7 @@
 from abc import abstractmethod
 from collections.abc import Callable
 from contextlib import AbstractContextManager
-from typing import Any, TypeVar
+from typing import Any
 
 import trio
 
@@ -14,10 +14,8 @@ from trioetcd.client.bridge.thread import Portal
 from trioetcd.client.recipes import blocks
 from trioetcd.wire.support.unentered import UnenteredCollection
 
-T = TypeVar("T")
 
-
-class Startable(UnenteredCollection, AbstractContextManager[T]):
+class Startable[T](UnenteredCollection, AbstractContextManager[T]):
     """The result of `Client.settings`, `cache` or `presence`.  Use `with`, or `start`."""
 
     _keyword = "with"

@@ -3,7 +3,6 @@
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field
 from importlib import import_module
-from typing import Generic, TypeVar
 
 from trioetcd.cli import ETCD_NAMES, hints
 from trioetcd.cli.errors import CommandFailed, Misused
@@ -11,7 +10,6 @@ from trioetcd.cli.pflag import HELP, BadFlags, Flag, Flags, Parsed, detached_val
 from trioetcd.wire.support.hints import hinted
 from trioetcd.wire.version import RELEASE
 
-Run = TypeVar("Run")  # the type of the functions that a program's commands call
 Release = tuple[int, int]  # of trioetcd, such as (0, 7)
 ETCD: Release = (0, 0)  # for the commands of etcd's own program
 
@@ -46,8 +44,11 @@ class TypedCommand:
 
 
 @dataclass(frozen=True)
-class Command(Generic[Run]):
-    """A command, or a group of commands: a group has no `run`."""
+class Command[Run]:
+    """A command, or a group of commands: a group has no `run`.
+
+    `Run` is the type of the functions that a program's commands call.
+    """
 
     path: tuple[str, ...]  # its words, such as ("member", "add")
     short: str  # what it does, in a line
@@ -73,7 +74,7 @@ class Entry:
     since: Release  # that introduces the word: an abbreviation belongs to the oldest command
 
 
-class Catalog(Generic[Run]):
+class Catalog[Run]:
     """The commands of a program, by task.  The help lists tasks and commands in this order."""
 
     def __init__(self, package: str, tasks: Mapping[str, Sequence[Entry]]) -> None:
@@ -186,7 +187,7 @@ class Catalog(Generic[Run]):
 
 
 @dataclass(frozen=True)
-class Resolution(Generic[Run]):
+class Resolution[Run]:
     """What a command line names: a command, a group, or neither."""
 
     command: Command[Run] | None  # None also for a group without an entry of its own

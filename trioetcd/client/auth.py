@@ -12,7 +12,7 @@ from dataclasses import dataclass
 from typing import TYPE_CHECKING, Literal, get_args
 
 from trioetcd.client.transport.calls import ClientPart
-from trioetcd.client.transport.endpoints import A, Kind
+from trioetcd.client.transport.endpoints import Kind
 from trioetcd.client.values import Data, range_of
 from trioetcd.wire.pb import authpb, etcdserverpb
 from trioetcd.wire.pb.pool import word_of
@@ -173,7 +173,7 @@ class Auth(ClientPart):
         kind = etcdserverpb.AuthRoleRevokePermissionResponse
         await self._change("RoleRevokePermission", request, kind)
 
-    async def _change(self, method: str, request: Message, kind: Kind[A]) -> None:
+    async def _change[A: Message](self, method: str, request: Message, kind: Kind[A]) -> None:
         await self._calls.call(f"{_AUTH}/{method}", request, kind, is_write=True)
 
 

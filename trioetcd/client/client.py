@@ -5,7 +5,7 @@ from contextlib import AbstractAsyncContextManager
 from datetime import timedelta, tzinfo
 from functools import cached_property, partial
 from math import inf
-from typing import TYPE_CHECKING, TypeVar
+from typing import TYPE_CHECKING
 
 from trioetcd.client.background.work import DEFAULT_GRACE, BackgroundJob, time_limit_seconds
 from trioetcd.client.base import BaseClient
@@ -37,7 +37,6 @@ if TYPE_CHECKING:  # loaded on first use
     from trioetcd.client.recipes.schedule.runs import Run, Schedule
 
 PRESENCE_TTL = 10  # seconds
-T = TypeVar("T")
 
 
 class Client(BaseClient):
@@ -590,7 +589,7 @@ class Client(BaseClient):
         opened = partial(open_cache, self, prefix, wait=wait)
         return Startable(f"the copy of {prefix!r}", CACHE, opened, self._lasting)
 
-    def settings(
+    def settings[T](
         self, prefix: Data, kind: type[T], *, wait: float | timedelta = 0, fallback: T | None = None
     ) -> Startable[Settings[T]]:
         """Load the keys with a prefix into a dataclass or pydantic model, and keep it up to date.
@@ -625,7 +624,7 @@ class Client(BaseClient):
         return Startable(f"the copy of {prefix!r}", SETTINGS, opened, self._lasting)
 
     @takes(Arguments.CALLBACK)
-    async def stm(
+    async def stm[T](
         self,
         function: Callable[[STM], Awaitable[T]],
         *,

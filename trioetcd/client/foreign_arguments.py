@@ -5,9 +5,7 @@ The messages repeat no value, since a host may come with a password.
 
 from collections.abc import Callable, Collection, Sequence
 from functools import wraps
-from typing import Any, TypeVar, cast
-
-F = TypeVar("F", bound=Callable[..., Any])
+from typing import Any, cast
 
 AS_URL = 'give the host and the port as one URL, as in `open_client("http://HOST:2379")`'
 AS_URLS = "give each URL as a positional argument, as in `open_client(*urls)`"
@@ -34,7 +32,7 @@ def refuse_foreign_arguments(urls: Sequence[object], names: Collection[str]) -> 
         raise TypeError(f"open_client takes no separate port: {AS_URL}")
 
 
-def refusing_foreign_arguments(function: F) -> F:
+def refusing_foreign_arguments[F: Callable[..., Any]](function: F) -> F:
     @wraps(function)
     def call(*urls: object, **options: object) -> object:
         refuse_foreign_arguments(urls, options)

@@ -15,7 +15,7 @@ from datetime import timedelta
 from enum import Enum, auto
 from math import ceil, inf
 from operator import attrgetter
-from typing import NamedTuple, TypeVar
+from typing import NamedTuple
 
 import trio
 
@@ -52,7 +52,6 @@ USAGE = Usage.of_call(
     "client.lease(…)", "lease", "For a key that expires, use `put(…, ttl=…)` or `grant_lease`"
 )
 
-T = TypeVar("T")
 _Renew = Callable[[int], Awaitable[int]]  # a lease's id -> its TTL
 
 
@@ -549,7 +548,7 @@ class LeasePool:
     def __init__(self) -> None:
         self._leases: list[_SharedLease] = []  # ordered by expiry
 
-    async def write(
+    async def write[T](
         self,
         endpoints: Endpoints,
         ttls: Collection[float],

@@ -9,10 +9,7 @@ tests/client/bridge/test_proxy_decorators.py names any method or class that lack
 
 from collections.abc import Callable
 from enum import Enum, auto
-from typing import Any, TypeVar
-
-F = TypeVar("F", bound=Callable[..., Any])
-T = TypeVar("T")
+from typing import Any
 
 
 class Arguments(Enum):
@@ -25,7 +22,7 @@ class Arguments(Enum):
     STREAMED = auto()  # The first parameter, `values`, is read by the caller with `open_values`.
 
 
-def takes(arguments: Arguments) -> Callable[[F], F]:
+def takes[F: Callable[..., Any]](arguments: Arguments) -> Callable[[F], F]:
     """Mark a method with the kind of its arguments."""
 
     def decorate(method: F) -> F:
@@ -42,7 +39,7 @@ def arguments_of(method: Callable[..., Any]) -> Arguments:
 _held_by_lease: set[type] = set()
 
 
-def held_by_lease(kind: type[T]) -> type[T]:
+def held_by_lease[T](kind: type[T]) -> type[T]:
     """Mark a class whose objects are valid as long as their field `lease`, such as a held lock."""
     _held_by_lease.add(kind)
     return kind

@@ -17,7 +17,7 @@ from dataclasses import dataclass
 from functools import partial
 from itertools import groupby
 from math import inf
-from typing import Generic, Literal, NamedTuple, Self, TypeVar
+from typing import Literal, NamedTuple, Self
 
 import trio
 
@@ -125,7 +125,6 @@ SILENT_SECONDS = 5.0  # for a silent server to confirm a watch, before another o
 BUSY_SECONDS = 60.0  # the same for a server that sends messages: it may have thousands to confirm
 ASK_AGAIN_SECONDS = 0.25  # between progress requests without an answer; doubled each time
 MAX_ASK_AGAIN_SECONDS = 5.0  # limit of that time
-T = TypeVar("T")
 _WATCH, _RANGE = "/etcdserverpb.Watch/Watch", "/etcdserverpb.KV/Range"
 ALL_WATCHES = -1  # the watch id in answers to progress requests
 _EVENTS = 11 << 3 | 2  # the tag of WatchResponse.events
@@ -141,7 +140,7 @@ class RevisionWentBack(WatchCompacted):
     text = "the store's revision has gone back, as after a restore: read the keys and watch again"
 
 
-class Watching(Streaming, Generic[T]):
+class Watching[T](Streaming):
     """Base class of watches, an iterator for one task at a time.
 
     Invariant: every event before `next_revision` was returned or is in `_ready`.

@@ -8,14 +8,11 @@ import platform
 from collections.abc import Awaitable, Callable
 from contextlib import nullcontext
 from types import ModuleType
-from typing import TypeVar
 
 import outcome
 
-T = TypeVar("T")
 
-
-async def run_asyncio(function: Callable[[], Awaitable[T]]) -> T:
+async def run_asyncio[T](function: Callable[[], Awaitable[T]]) -> T:
     """Await an asyncio function from Trio.  Its exception is raised as it is, not in a group.
 
     It runs on the loop of an enclosing `trio_asyncio.open_loop()`, or else on a new loop.

@@ -4,7 +4,6 @@ import logging
 from collections.abc import AsyncIterator, Awaitable, Callable
 from contextlib import AbstractAsyncContextManager, asynccontextmanager, suppress
 from math import inf
-from typing import TypeVar
 
 import outcome
 import trio
@@ -14,7 +13,6 @@ from trioetcd.wire.support.tasks import is_in_trio, outer_nursery
 
 ENDED = "the node is closed"
 FORKED = "the member runs in the parent process: connect to one of its `listen` URLs instead"
-T = TypeVar("T")
 
 
 class MemberThread:
@@ -46,7 +44,7 @@ class MemberThread:
         if self._loop.has_ended:
             raise RuntimeError(FORKED) if self._loop.is_foreign else LoopEnded(self._loop.ended)
 
-    def run(self, function: Callable[[], Awaitable[T]]) -> T:
+    def run[T](self, function: Callable[[], Awaitable[T]]) -> T:
         """Await `function()` on this thread, and block until it returns.
 
         Unlike `portal`, it accepts callers in Trio, whose tests may start a server.
@@ -58,7 +56,7 @@ class MemberThread:
         assert result is not None
         return result.unwrap()
 
-    async def call(self, function: Callable[[], Awaitable[T]]) -> T:
+    async def call[T](self, function: Callable[[], Awaitable[T]]) -> T:
         """Await `function()` on this thread, from a Trio task of another thread.
 
         Cancelling the caller cancels the function, without waiting for it.
@@ -96,12 +94,12 @@ class MemberThread:
 
     # -- On the thread
 
-    async def enter(self, manager: AbstractAsyncContextManager[T]) -> T:
+    async def enter[T](self, manager: AbstractAsyncContextManager[T]) -> T:
         """Enter the manager and return its value.  Raises what entering raises."""
         value: T = await self._nursery.start(self._hold, manager)
         return value
 
-    async def _hold(
+    async def _hold[T](
         self, manager: AbstractAsyncContextManager[T], *, task_status: trio.TaskStatus[T]
     ) -> None:
         try:

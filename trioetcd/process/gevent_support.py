@@ -12,13 +12,12 @@ from collections.abc import Callable
 from importlib import import_module
 from math import inf
 from types import SimpleNamespace
-from typing import Any, Generic, TypeVar
+from typing import Any
 
 from trioetcd.wire.support.gevent_patches import is_patched as is_patched
 from trioetcd.wire.support.gevent_patches import native as native
 
 JOIN_POLL_SECONDS = 0.002
-T = TypeVar("T")
 
 
 def refuse_eventlet() -> None:
@@ -95,7 +94,7 @@ class NativeThread:
             timeout -= JOIN_POLL_SECONDS
 
 
-class GreenletQueue(Generic[T]):
+class GreenletQueue[T]:
     """A queue that any native thread fills, and that one greenlet reads without blocking others."""
 
     def __init__(self) -> None:

@@ -29,10 +29,9 @@ from collections.abc import Callable
 from enum import Enum, auto
 from functools import partial
 from types import FrameType
-from typing import Any, TypeVar, cast
+from typing import Any, cast
 
 WITH_INSTRUCTIONS = ("BEFORE_WITH", "LOAD_SPECIAL")  # before Python 3.14, and since then
-F = TypeVar("F", bound=Callable[..., Any])
 _latest = threading.local()  # its attribute `exit` carries the weak reference from step 1 to step 2
 
 
@@ -71,7 +70,7 @@ def _take_latest_exit(manager: object) -> weakref.ref[Any] | None:
     return reference if method is not None and method.__self__ is manager else None
 
 
-def tracked_exit(method: F) -> F:
+def tracked_exit[F: Callable[..., Any]](method: F) -> F:
     """Decorate the `__exit__` of a context manager that uses `Statement`."""
     return cast("F", _TrackedExit(method)) if sys.implementation.name == "cpython" else method
 

@@ -6,7 +6,7 @@ import sys
 from collections.abc import Awaitable, Callable, Coroutine
 from itertools import count
 from math import inf
-from typing import Any, TypeVar
+from typing import Any
 
 import sniffio
 import trio
@@ -16,10 +16,9 @@ from trioetcd.client.bridge.guest import in_loop
 from trioetcd.wire.support.tasks import outer_nursery
 
 POLL_SECONDS = 1.0  # between looks at sockets where Trio cannot wait for the selector: Windows
-T = TypeVar("T")
 
 
-async def run_in_asyncio(program: Callable[[Any], Awaitable[T]], cluster: object) -> T:
+async def run_in_asyncio[T](program: Callable[[Any], Awaitable[T]], cluster: object) -> T:
     """From Trio: await `program` in an asyncio task, with an asyncio proxy of the cluster."""
     proxy = aio.proxy_of_async_methods(cluster)
     loop = _SteppedLoop()

@@ -13,13 +13,10 @@ Linearizability (2017); Porcupine.
 from collections.abc import Awaitable, Callable, Hashable, Sequence
 from dataclasses import dataclass
 from itertools import count
-from typing import Any, Protocol, TypeVar
+from typing import Any, Protocol
 
 MAX_STEPS = 2_000_000  # of one search, which take about half a minute
 NEVER = float("inf")
-
-T = TypeVar("T")
-State = TypeVar("State", bound=Hashable)
 
 
 class NotLinearizable(Exception):
@@ -43,9 +40,6 @@ class Operation(Protocol):
     def is_known(self) -> bool:
         """Whether it returned; else it may have taken effect at any later time, or never."""
         ...
-
-
-AnyOperation = TypeVar("AnyOperation", bound=Operation)
 
 
 @dataclass
@@ -77,7 +71,7 @@ class CallHistory:
         self._calls: list[_Call] = []
         self._events = count()  # finer than the clock, on which much happens at once
 
-    async def record(
+    async def record[T](
         self, request: object, async_fn: Callable[..., Awaitable[T]], *args: object
     ) -> T:
         """Await `async_fn(*args)`, record its result, and return that result.
@@ -166,7 +160,7 @@ def _restore(call: _Event) -> None:
                 event.next.previous = event
 
 
-def is_linearizable(
+def is_linearizable[AnyOperation: Operation, State: Hashable](
     operations: Sequence[AnyOperation],
     step: Callable[[State, AnyOperation], State | None],
     state: State,

@@ -11,7 +11,6 @@ whole process for so long; a sync on a thread blocks only the thread.
 import errno
 import random
 from collections.abc import Callable
-from typing import TypeVar
 
 import outcome
 import trio
@@ -20,8 +19,6 @@ from trioetcd.actors.backend.engine import Engine, MemoryEngine
 from trioetcd.actors.backend.errors import DatabaseDamaged
 from trioetcd.actors.wal.disk import DiskFull, Lock, ReadableFile, Space, WritableFile
 from trioetcd.testing.disk import SimulatedDisk
-
-T = TypeVar("T")
 
 DATABASE = "member/snap/db"  # the path by which faults name the database
 
@@ -41,7 +38,7 @@ class Process:
     def block(self, seconds: float) -> None:
         """Called on the event loop by what a real process would wait for so long."""
 
-    def on_thread(
+    def on_thread[T](
         self, seconds: float, function: Callable[..., T], *args: object
     ) -> outcome.Outcome[T]:
         """Return what comes of work that a thread began so long ago."""
@@ -243,7 +240,7 @@ class SlowExecutor:
         self._mount = mount
         self._process = process
 
-    async def run(self, function: Callable[..., T], *args: object) -> T:
+    async def run[T](self, function: Callable[..., T], *args: object) -> T:
         await trio.lowlevel.checkpoint_if_cancelled()
         with trio.CancelScope(shield=True):
             await trio.sleep(self._rng.expovariate(1 / self._mean_seconds))
@@ -253,6 +250,6 @@ class SlowExecutor:
             await trio.sleep(self._rng.expovariate(1 / self._mean_seconds))
         return result.unwrap()
 
-    def run_within(self, seconds: float, function: Callable[[], T]) -> T:
+    def run_within[T](self, seconds: float, function: Callable[[], T]) -> T:
         """The disk of this executor is always quick enough."""
         return function()

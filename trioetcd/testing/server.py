@@ -8,7 +8,6 @@ with trioetcd.testing.serve() as server:
 from collections.abc import AsyncIterator, Awaitable, Callable, Iterator, Sequence
 from contextlib import asynccontextmanager, contextmanager, suppress
 from functools import partial
-from typing import TypeVar
 
 import trio
 
@@ -38,7 +37,6 @@ from trioetcd.wire.errors import LeaseNotFound, NoAnswer
 ANY_PORT = "http://127.0.0.1:0"
 ENDED = "the client is closed, because its server has stopped"
 RESET_ATTEMPTS = 3  # the first write after a fault may still meet a broken connection
-T = TypeVar("T")
 
 
 class Server:
@@ -65,7 +63,7 @@ class Server:
         """The client URL of the first member."""
         return self.urls[0]
 
-    def run(self, function: Callable[[Client], Awaitable[T]]) -> T:
+    def run[T](self, function: Callable[[Client], Awaitable[T]]) -> T:
         """Run the async `function(client)` with a Trio client on the server's thread.
 
         The function's result or exception is passed on.
@@ -148,13 +146,13 @@ class Server:
         self.start()
         self.wait_leader()
 
-    def _call(self, function: Callable[[Cluster], T]) -> T:
+    def _call[T](self, function: Callable[[Cluster], T]) -> T:
         async def call(cluster: Cluster) -> T:
             return function(cluster)
 
         return self._await(call)
 
-    def _await(self, function: Callable[[Cluster], Awaitable[T]]) -> T:
+    def _await[T](self, function: Callable[[Cluster], Awaitable[T]]) -> T:
         assert self._cluster is not None
         try:
             return self._portal.run(partial(function, self._cluster), is_limited=False)

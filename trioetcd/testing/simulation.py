@@ -9,7 +9,7 @@ import random
 from collections.abc import AsyncIterator, Awaitable, Callable, Collection, Iterator, Sequence
 from contextlib import asynccontextmanager, contextmanager
 from functools import partial
-from typing import Any, Literal, TypeVar
+from typing import Any, Literal
 
 import trio
 import trio.testing
@@ -33,7 +33,6 @@ _NOT_ASYNC = (
 )
 _ASYNCIO_IN_TRIO = ("no running event loop", "unrecognized yield message")  # parts of the errors
 
-T = TypeVar("T")
 Hosts = str | Collection[str]
 
 
@@ -221,7 +220,7 @@ def settings_of(names: Sequence[str]) -> list[NodeSettings]:
     ]
 
 
-def simulate(
+def simulate[T](
     async_fn: Callable[..., Awaitable[T]],
     *args: object,
     seed: int,
@@ -283,7 +282,7 @@ def simulate(
         raise
 
 
-async def _call_program(
+async def _call_program[T](
     async_fn: Callable[..., Awaitable[T]], args: tuple[object, ...], cluster: Any
 ) -> T:
     """Await the program; a plain function is accepted only if it returns an awaitable."""

@@ -36,7 +36,7 @@ from collections import Counter, OrderedDict
 from collections.abc import Callable, Iterable
 from enum import IntEnum
 from itertools import cycle, repeat
-from typing import Any, TypeVar
+from typing import Any
 
 # Sizes are not known in advance, so a call reserves one of these until it is answered.
 VALUE_BYTES = 1 << 20  # for each value that it may return
@@ -55,8 +55,6 @@ SOCKET_BYTES = 4 << 20  # the kernel may accept so much although the client read
 RATE_SECONDS = 5.0  # over which reading is averaged; a client lags if it needs longer for the rest
 FROZEN_RATE = 65_536 / RATE_SECONDS  # bytes a second, below which a client reads next to nothing
 SLOW_CHECKS = 3  # a client lags if it sends too little in so many checks in a row
-
-T = TypeVar("T")
 
 
 class Reader(IntEnum):
@@ -104,7 +102,9 @@ class Account:
         """Whether calls have to wait.  If not, a response that is built at once skips `admit`."""
         return self.unsent >= self.limit
 
-    def admit(self, call: T, size: int, request_bytes: int, resume: Callable[[T], object]) -> bool:
+    def admit[T](
+        self, call: T, size: int, request_bytes: int, resume: Callable[[T], object]
+    ) -> bool:
         """Reserve `size` bytes for a call's response; False if the call has to wait.
 
         A waiting call is passed to `resume` once it is admitted, which must only schedule the work.

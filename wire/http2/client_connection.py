@@ -9,11 +9,11 @@ Source: RFC 9113 §6.8, §8.1, §8.7; grpc/doc/PROTOCOL-HTTP2.md.
 from collections import deque
 from collections.abc import Callable
 from functools import partial
-from typing import Any, Generic, NamedTuple
+from typing import Any, NamedTuple
 
 from h2 import events
 
-from trioetcd.wire.http2.client_stream import ClientStream, H
+from trioetcd.wire.http2.client_stream import ClientStream
 from trioetcd.wire.http2.frames import (
     HEADER_BYTES,
     MAX_WINDOW,
@@ -34,7 +34,7 @@ OUTPUT_BYTES = 1 << 20  # that the socket has not accepted; with as many, new st
 MAX_STREAM_ID = (1 << 31) - 1
 CONTROL_FRAMES = 10_000  # answers to pings and settings that the socket has not accepted
 
-Block = tuple[H, Headers]
+type Block[H] = tuple[H, Headers]
 """A translated header block, and its `:status` field if the response is informational (1xx)."""
 
 
@@ -46,7 +46,7 @@ class Goaway(NamedTuple):
     text: str
 
 
-class ClientConnection(Generic[H]):
+class ClientConnection[H]:
     """One client connection's protocol: feed it with `receive`, and send what `take` returns.
 
     After a `ConnectionFault`, call `fail`, send what `take` returns and close.  `H` is what a
@@ -304,6 +304,6 @@ class ClientConnection(Generic[H]):
         self._put_h2()
 
 
-def _translate(interpret: Callable[[Headers], H], headers: Headers) -> Block[H]:
+def _translate[H](interpret: Callable[[Headers], H], headers: Headers) -> Block[H]:
     status = dict(headers).get(b":status", b"")
     return interpret(headers), ((b":status", status),) if status.startswith(b"1") else ()

@@ -14,7 +14,7 @@ from collections.abc import Callable
 from typing import Any
 
 from trioetcd.wire.http2.client_connection import CONNECTION_WINDOW, STREAM_WINDOW, ClientConnection
-from trioetcd.wire.http2.client_stream import ClientStream, H
+from trioetcd.wire.http2.client_stream import ClientStream
 from trioetcd.wire.http2.frames import (
     DEFAULT_WINDOW,
     HEADER,
@@ -40,7 +40,7 @@ _TOO_LONG = MAX_FRAME_BYTES + 1 << 8
 _header_at, _pack_header = HEADER.unpack_from, HEADER.pack
 
 
-class FastClientConnection(ClientConnection[H]):
+class FastClientConnection[H](ClientConnection[H]):
     """A `ClientConnection` that writes and reads the usual frames without h2.
 
     Invariant: a stream with `bypassed` is not h2's.  Its whole request is sent, and no frame has

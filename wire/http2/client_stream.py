@@ -2,17 +2,14 @@
 
 from abc import ABC, abstractmethod
 from collections import deque
-from typing import Generic, TypeVar
 
 from h2.stream import H2Stream
 
 from trioetcd.wire.http2.h2_adapter import H2Client
 from trioetcd.wire.http2.send_queue import Piece
 
-H = TypeVar("H")
 
-
-class ClientStream(ABC, Generic[H]):
+class ClientStream[H](ABC):
     """Sends a request, and is called with the parts of the response; a `QueuedStream`.
 
     `H` is what a header block is translated into.  The connection deletes the stream before it
@@ -44,10 +41,10 @@ class ClientStream(ABC, Generic[H]):
         if self.ends and not self.size:
             H2Client.end_request(self.h2)
 
-    def begin(self, output: list[Piece]) -> None:
+    def begin(self, output: list[Piece]) -> None:  # noqa: B027
         """There is nothing to add: the headers were sent when the stream was opened."""
 
-    def sent(self, count: int, output: list[Piece]) -> None:
+    def sent(self, count: int, output: list[Piece]) -> None:  # noqa: B027
         """Called after bytes that had to wait were sent."""
 
     # -- The response

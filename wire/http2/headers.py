@@ -14,7 +14,7 @@ Source: RFC 7541.
 """
 
 from collections.abc import Callable, Hashable, Iterable
-from typing import Any, Generic, TypeVar
+from typing import Any
 
 from hpack import HPACKError
 
@@ -213,10 +213,7 @@ def _string(block: bytes, at: int, maximum: int) -> tuple[bytes | None, int]:
     return text, end
 
 
-T = TypeVar("T")
-
-
-class HeaderDecoder(Generic[T]):
+class HeaderDecoder[T]:
     """The connection's only HPACK decoder, behind a cache.
 
     Invariant: the cache is valid for the dynamic table in its current state.

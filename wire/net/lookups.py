@@ -8,7 +8,7 @@ callers get its current answer.
 
 from collections.abc import Awaitable, Callable
 from copy import copy
-from typing import Generic, NamedTuple, TypeVar
+from typing import NamedTuple
 
 import trio
 
@@ -16,15 +16,13 @@ FRESH_SECONDS = 0.05  # for which a result is used without a new lookup: the ste
 SLOW_SECONDS = 0.2  # after which callers stop waiting for a lookup, if there is a previous result
 KEEP_SECONDS = 30.0  # for which a result can stand in for a slow lookup; CoreDNS caches as long
 
-T = TypeVar("T")
-
 
 class _Running(NamedTuple):
     began: float
     done: trio.Event
 
 
-class SharedLookups(Generic[T]):
+class SharedLookups[T]:
     """Runs at most one lookup at a time for each name.  An instance belongs to one Trio run."""
 
     def __init__(self, resolve: Callable[[str], Awaitable[T]]) -> None:
@@ -69,7 +67,7 @@ class SharedLookups(Generic[T]):
         self._running.pop(name).done.set()
 
 
-def shared_in_run(resolve: Callable[[str], Awaitable[T]]) -> Callable[[str], Awaitable[T]]:
+def shared_in_run[T](resolve: Callable[[str], Awaitable[T]]) -> Callable[[str], Awaitable[T]]:
     """Decorate a lookup function, so that all its callers in a Trio run use one `SharedLookups`."""
     current = trio.lowlevel.RunVar[SharedLookups[T]]("lookups")
 

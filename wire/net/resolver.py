@@ -8,14 +8,12 @@ import socket
 from collections.abc import Callable, Sequence
 from contextlib import suppress
 from ipaddress import ip_address
-from typing import Any, TypeVar
+from typing import Any
 
 import idna
 import trio
 
 from trioetcd.wire.support.fork_guard import delaying_forks
-
-T = TypeVar("T")
 
 
 async def getaddrinfo(host: str, port: int | None = None) -> Sequence[tuple[Any, ...]]:
@@ -32,7 +30,7 @@ async def name_of(address: str) -> str:
     return name
 
 
-async def _on_thread(look_up: Callable[[], T]) -> T:
+async def _on_thread[T](look_up: Callable[[], T]) -> T:
     # The section has to end on the worker thread, since Trio's own thread may be the one to fork.
     return await trio.to_thread.run_sync(delaying_forks()(look_up), abandon_on_cancel=True)
 

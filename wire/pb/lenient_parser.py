@@ -6,20 +6,17 @@ can be decoded is rejected.  Requests of clients are validated earlier, by the A
 """
 
 from collections.abc import Iterator
-from typing import TypeVar
 
 from google.protobuf.descriptor import FieldDescriptor
 from google.protobuf.message import DecodeError, Message
 
 from trioetcd.wire.pb.varint import decode
 
-M = TypeVar("M", bound=Message)
-
 _VARINT, _FIXED64, _LENGTH, _FIXED32 = 0, 1, 2, 5  # wire types
 _SIZES = {_FIXED64: 8, _FIXED32: 4}
 
 
-def parse(kind: type[M], data: bytes) -> M:
+def parse[M: Message](kind: type[M], data: bytes) -> M:
     """Parse a message as `kind.FromString` does; invalid UTF-8 becomes text as in `text_of`.
 
     Raises DecodeError.

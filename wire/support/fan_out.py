@@ -2,15 +2,11 @@
 
 from collections.abc import Awaitable, Callable, Iterable, Mapping
 from contextlib import suppress
-from typing import TypeVar
 
 import trio
 
-Target = TypeVar("Target")
-Response = TypeVar("Response")
 
-
-async def ask_all(
+async def ask_all[Target, Response](
     targets: Iterable[Target],
     ask: Callable[[Target], Awaitable[Response]],
     *,

@@ -13,12 +13,9 @@ NO_TEXTS: Any = ()  # the default of `Texts`
 if TYPE_CHECKING:
     from collections.abc import Mapping
     from os import PathLike
-    from typing import Generic, TypeAlias, TypeVar
+    from typing import TypeAlias
 
-    Given = TypeVar("Given")
-    Stored = TypeVar("Stored")
-
-    class Converted(Generic[Given, Stored]):
+    class Converted[Given, Stored]:
         def __get__(self, settings: object, owner: type | None = None) -> Stored: ...
 
         def __set__(self, settings: object, value: Given) -> None: ...

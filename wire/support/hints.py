@@ -5,14 +5,11 @@ refuses a value attaches the hint to its error, and a command prints it on a lin
 """
 
 import re
-from typing import TypeVar
-
-E = TypeVar("E", bound=BaseException)
 
 _URL = r"(?:(\w+):/+)?(\[[^]]*\]|[^:/@\s]*)(?::(\d+))?(?:/.*)?"
 
 
-def hinted(error: E, hint: str) -> E:
+def hinted[E: BaseException](error: E, hint: str) -> E:
     """Attach the hint to the error, and return the error."""
     vars(error)["_hint"] = hint
     return error

@@ -7,9 +7,7 @@ the programmer has never seen.  These have the same types, and show the statemen
 from collections.abc import Callable
 from contextlib import AbstractAsyncContextManager
 from functools import wraps
-from typing import TYPE_CHECKING, Any, NamedTuple, NoReturn, TypeVar, cast
-
-F = TypeVar("F", bound=Callable[..., AbstractAsyncContextManager[Any]])
+from typing import TYPE_CHECKING, Any, NamedTuple, NoReturn, cast
 
 
 class Usage(NamedTuple):
@@ -97,7 +95,7 @@ class ExplainedBlock(AsyncUnentered):
         return self._manager(function)
 
 
-def explained(usage: Usage) -> Callable[[F], F]:
+def explained[F: Callable[..., AbstractAsyncContextManager[Any]]](usage: Usage) -> Callable[[F], F]:
     """Decorate a function that `asynccontextmanager` has made."""
 
     def decorate(function: F) -> F:

@@ -9,7 +9,7 @@ import re
 import ssl
 from collections.abc import Callable, Iterator, Sequence
 from contextlib import suppress
-from typing import Generic, NamedTuple, TypeVar
+from typing import NamedTuple
 
 from trioetcd.wire.certificates.asn1 import Malformed
 from trioetcd.wire.certificates.certificate import Certificate, certificates_in
@@ -23,8 +23,6 @@ from trioetcd.wire.support.portability import os_sockets
 from trioetcd.wire.tls.errors import TLSError
 
 MAX_FILE_BYTES = 64 << 20
-
-T = TypeVar("T")
 
 
 class File(NamedTuple):
@@ -50,7 +48,7 @@ def read_file(name: str) -> File:
     return File(name, data)
 
 
-class Reloading(Generic[T]):
+class Reloading[T]:
     """A value that is parsed from files, and parsed again when they change.
 
     While the files are unusable, `value` is the last good one and `error` says why.

@@ -3,7 +3,6 @@
 import itertools
 import random
 from collections.abc import Callable
-from typing import TypeVar
 
 import pytest
 import trio
@@ -37,7 +36,6 @@ from trioetcd.wire.support.log import NullLog
 from trioetcd.wire.support.timing import LONG_SECONDS, long_steps
 
 START = SnapshotRecord(0, 0)
-T = TypeVar("T")
 
 
 class Bench:
@@ -127,11 +125,11 @@ class HeldExecutor:
     def __init__(self) -> None:
         self.free = trio.Event()
 
-    async def run(self, function: Callable[..., T], *args: object) -> T:
+    async def run[T](self, function: Callable[..., T], *args: object) -> T:
         await self.free.wait()
         return function(*args)
 
-    def run_within(self, seconds: float, function: Callable[[], T]) -> T:
+    def run_within[T](self, seconds: float, function: Callable[[], T]) -> T:
         if not self.free.is_set():
             raise StillRunning(lambda: self.run(function))
         return function()
@@ -249,7 +247,7 @@ class CloudDisk(InlineExecutor):
     def __init__(self) -> None:
         self.waits: list[float] = []
 
-    def run_within(self, seconds: float, function: Callable[[], T]) -> T:
+    def run_within[T](self, seconds: float, function: Callable[[], T]) -> T:
         self.waits.append(seconds)
         raise StillRunning(lambda: self.run(function))
 

@@ -47,7 +47,7 @@ class Pool(TypedDict):
 
 
 @dataclasses.dataclass(frozen=True)
-class Bounds(Generic[T]):
+class Bounds(Generic[T]):  # noqa: UP046
     low: T
     steps: tuple[T, ...] = ()
 

@@ -11,7 +11,7 @@ from types import SimpleNamespace
 
 from google.protobuf.message import DecodeError, Message
 
-from tests.fuzz.inputs import CLOSE, OPEN, Choice, M, filled, join, split, take, with_lengths
+from tests.fuzz.inputs import CLOSE, OPEN, Choice, filled, join, split, take, with_lengths
 from trioetcd.actors.apply import operation
 from trioetcd.actors.backend.errors import DatabaseDamaged
 from trioetcd.actors.mvcc import plain_put, rows, txn_request
@@ -43,7 +43,7 @@ REQUESTS = [*FLAT_REQUESTS, pb.TxnRequest, pb.WatchRequest, pb.AuthUserAddReques
 NUMBERS = Struct("<QQq")
 
 
-def parsed(kind: type[M], data: bytes) -> M | None:
+def parsed[M: Message](kind: type[M], data: bytes) -> M | None:
     try:
         return kind.FromString(data)
     except DecodeError:
@@ -93,7 +93,7 @@ def check_request(data: bytes) -> None:
     assert expected is None or known_fields(expected) == request
 
 
-def known_fields(message: M) -> M:
+def known_fields[M: Message](message: M) -> M:
     message.DiscardUnknownFields()
     return message
 

@@ -5,7 +5,7 @@ A seed determines everything but the keys' bits and the current time, so verdict
 
 import random
 from collections.abc import Sequence
-from typing import Any, TypeVar
+from typing import Any
 
 from tests.wire.certificates import forge as f
 from tests.wire.certificates.cases import (
@@ -17,8 +17,6 @@ from tests.wire.certificates.cases import (
     Sample,
 )
 from tests.wire.certificates.forge import DAY, Issued
-
-T = TypeVar("T")
 
 LEAF_KEYS = ["P-384", "P-521", "Ed25519", "RSA-768", "RSA-1024", "RSA-2048", "Ed448"]
 ROOT_KEYS = [*LEAF_KEYS, "P-224"]  # etcd does not start with a root that it cannot parse
@@ -101,7 +99,7 @@ class _Generator:
     def _chance(self, theme: str = "", likely: float = 0.3) -> bool:
         return self._rng.random() < (likely if theme == self._theme else 0.02)
 
-    def _some(self, choices: Sequence[T], most: int = 2) -> list[T]:
+    def _some[T](self, choices: Sequence[T], most: int = 2) -> list[T]:
         return self._rng.sample(choices, self._rng.randint(1, most))
 
     def sample(self) -> Sample:

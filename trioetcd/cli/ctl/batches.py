@@ -5,7 +5,6 @@ the defaults, and a batch that is rejected all the same is split.
 """
 
 from collections.abc import Awaitable, Callable, Iterable, Iterator, Sequence
-from typing import TypeVar
 
 import trio
 
@@ -16,10 +15,9 @@ from trioetcd.wire.go import go_quote
 
 BATCH_ITEMS, BATCH_BYTES = 100, 512 * 1024  # servers accept 128 and 1.5 MiB by default
 SHOWN_KEY_BYTES = 200
-T = TypeVar("T")
 
 
-def batches(items: Iterable[T], size_of: Callable[[T], int]) -> Iterator[list[T]]:
+def batches[T](items: Iterable[T], size_of: Callable[[T], int]) -> Iterator[list[T]]:
     """Group items in their order; one that exceeds BATCH_BYTES is a batch of its own."""
     batch: list[T] = []
     total = 0
@@ -34,7 +32,7 @@ def batches(items: Iterable[T], size_of: Callable[[T], int]) -> Iterator[list[T]
         yield batch
 
 
-async def send_batch(
+async def send_batch[T](
     batch: Sequence[T],
     send: Callable[[Sequence[T]], Awaitable[object]],
     describe: Callable[[T], str],
@@ -66,7 +64,7 @@ def describe_key(key: bytes) -> str:
     return f"key {go_quote(key[:SHOWN_KEY_BYTES])}{'…' if len(key) > SHOWN_KEY_BYTES else ''}"
 
 
-async def run_parallel(
+async def run_parallel[T](
     limit: int, items: Iterable[T], work: Callable[[T], Awaitable[None]]
 ) -> None:
     """Call `work` for each item, with at most `limit` calls under way, in the order of the items.

@@ -6,7 +6,6 @@ Source: etcd etcdctl/ctlv3/command/global.go (endpointsFromFlagValue), client/pk
 from collections.abc import Awaitable, Callable, Sequence
 from contextlib import suppress
 from functools import partial
-from typing import TypeVar
 
 from trioetcd.cli.console import Console
 from trioetcd.cli.ctl.command import Invocation
@@ -70,8 +69,6 @@ async def discover(domain: str, suffix: str) -> dict[str, dns.ServiceTarget]:
 
 
 # Members
-
-A = TypeVar("A")
 
 
 async def chosen_endpoints(invocation: Invocation) -> list[str]:
@@ -170,7 +167,7 @@ async def alarms_of(session: Session, endpoint: str) -> etcdserverpb.AlarmRespon
     )
 
 
-async def ask_each(
+async def ask_each[A](
     invocation: Invocation, what: str, ask: Callable[[str], Awaitable[A]]
 ) -> tuple[list[tuple[str, A]], str]:
     """Ask the chosen endpoints one after the other.

@@ -15,7 +15,7 @@ from typing import TYPE_CHECKING
 import trio
 
 from trioetcd.cli.ctl.endpoints import reason_of
-from trioetcd.cli.ctl.session import A, Session
+from trioetcd.cli.ctl.session import Session
 from trioetcd.cli.ctl.watchdog import unless_stalled
 from trioetcd.cli.errors import CommandFailed
 from trioetcd.cli.progress import Progress
@@ -44,7 +44,7 @@ class Work(Enum):
     WRITE = auto()  # like BLOCKING, and after a failure the change may have been applied
 
 
-async def long_call(
+async def long_call[A: Message](
     session: Session,
     what: str,
     path: str,
@@ -58,7 +58,7 @@ async def long_call(
         return await session.call(path, request, kind, is_write=is_write, seconds=inf)
 
 
-async def long_call_at(
+async def long_call_at[A: Message](
     session: Session,
     what: str,
     endpoint: str,

@@ -17,7 +17,7 @@ from contextlib import (
 from dataclasses import dataclass, replace
 from functools import cached_property
 from math import inf
-from typing import TYPE_CHECKING, TypeVar
+from typing import TYPE_CHECKING
 
 import trio
 
@@ -60,8 +60,6 @@ MIN_KEEP_ALIVE = 10.0
 TIMED_OUT = Reason("context deadline exceeded", Cause.DEADLINE)
 PEER_PORT = "this looks like a peer port, but --endpoints needs the client port, usually 2379"
 _NO_SERVICE = re.compile(r"unknown service etcdserverpb\.(KV|Watch|Lease|Cluster|Maintenance|Auth)")
-A = TypeVar("A", bound="Message")
-T = TypeVar("T")
 
 
 def endpoint_url(endpoint: str, *, secure: bool) -> str:
@@ -288,7 +286,7 @@ class Session:
         with suppress(CommandFailed, EtcdError), trio.move_on_after(self.hint_seconds):
             yield
 
-    async def each(self, source: AsyncIterator[T]) -> AsyncIterator[T]:
+    async def each[T](self, source: AsyncIterator[T]) -> AsyncIterator[T]:
         """Yield all items of a stream; the time limit applies to each of them."""
         while True:
             with self.limit():
@@ -298,7 +296,7 @@ class Session:
                     return
             yield item
 
-    async def call(
+    async def call[A: Message](
         self,
         path: str,
         request: Message,
@@ -330,7 +328,7 @@ class Session:
                 await self._log_in(client)
             yield client
 
-    async def call_at(
+    async def call_at[A: Message](
         self, endpoint: str, path: str, request: Message, kind: Kind[A], seconds: float = 0
     ) -> A:
         """Like `call`, at one endpoint; `seconds` replaces the time limit."""

@@ -2,7 +2,6 @@
 
 from collections.abc import Callable
 from contextlib import AbstractAsyncContextManager, AsyncExitStack
-from typing import TypeVar
 
 import trio
 
@@ -10,14 +9,13 @@ from trioetcd.client.background.work import Work
 from trioetcd.client.errors import log
 
 RETRY_SECONDS = 1.0  # between attempts to claim
-T = TypeVar("T")
 
 
 class Stopped(Exception):
     """The work was stopped, or its client closed, while it waited for a claim."""
 
 
-async def next_claim(
+async def next_claim[T](
     work: Work, stack: AsyncExitStack, new_block: Callable[[], AbstractAsyncContextManager[T]]
 ) -> T:
     """Enter a block through any failure, and leave it on the `stack`.  Raises Stopped."""

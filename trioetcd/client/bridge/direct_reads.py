@@ -10,9 +10,11 @@ from collections.abc import Awaitable, Callable
 from math import inf
 from typing import cast
 
+from google.protobuf.message import Message
+
 from trioetcd.client.kv import KV
 from trioetcd.client.transport.credentials import NEEDS_TOKEN
-from trioetcd.client.transport.endpoints import LOCAL, A, CallKind, Endpoints, Kind
+from trioetcd.client.transport.endpoints import LOCAL, CallKind, Endpoints, Kind
 from trioetcd.client.transport.namespace import with_prefix
 from trioetcd.wire.grpc.client.errors import ChannelClosed
 from trioetcd.wire.grpc.client.failures import classify
@@ -44,7 +46,9 @@ class _DirectEndpoints:
         self._connection = connection
         self._exchange = exchange
 
-    async def call(self, path: str, request: bytes, kind: Kind[A], call_kind: CallKind) -> A:
+    async def call[A: Message](
+        self, path: str, request: bytes, kind: Kind[A], call_kind: CallKind
+    ) -> A:
         """Like the first attempt of `Endpoints.call`."""
         endpoints = self._endpoints
         metadata = () if endpoints._credentials is None else endpoints._credentials._metadata

@@ -12,7 +12,7 @@ from collections.abc import Awaitable, Callable
 from contextlib import suppress
 from contextvars import Context, copy_context
 from functools import partial
-from typing import Any, TypeVar
+from typing import Any
 
 import trio
 
@@ -25,10 +25,8 @@ from trioetcd.process.clocks import SteadyClock
 from trioetcd.process.interrupts import Undisturbed
 from trioetcd.process.trio_internals import UntestedTrio, bypass_gevent, forget_run
 
-T = TypeVar("T")
 
-
-def in_trio(function: Callable[[], Awaitable[T]], on_loss: Callable[[], object]) -> Answer[T]:
+def in_trio[T](function: Callable[[], Awaitable[T]], on_loss: Callable[[], object]) -> Answer[T]:
     """Run an async function in a Trio task, called from asyncio.
 
     If the loop is closed before the task has ended, `on_loss` is called and the task is cancelled
@@ -65,7 +63,7 @@ def _spawn(work: Callable[[], Awaitable[None]]) -> None:
     trio.lowlevel.spawn_system_task(work, context=copy_context())
 
 
-async def in_loop(
+async def in_loop[T](
     loop: asyncio.AbstractEventLoop,
     function: Callable[[], Awaitable[T]],
     on_task: Callable[[asyncio.Task[T]], object] = lambda _: None,
@@ -134,7 +132,7 @@ def host_trio() -> None:
         guest.add_loop(asyncio.get_running_loop())
 
 
-class Answer(asyncio.Future[T], PooledCall):
+class Answer[T](asyncio.Future[T], PooledCall):
     """A future for the outcome of a function that runs in Trio.
 
     Cancelling it cancels the function; it counts as cancelled only when the function has ended.

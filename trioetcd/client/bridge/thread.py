@@ -10,7 +10,7 @@ from functools import partial
 from math import inf
 from queue import Empty, SimpleQueue
 from threading import Event
-from typing import Any, Generic, TypeAlias, TypeVar
+from typing import Any
 
 import outcome
 import trio
@@ -45,8 +45,7 @@ COLLECTED = (
     "the client is closed, because it is garbage together with the object whose `__del__` method "
     "has called it: clean up with `with` or `close` instead"
 )
-T = TypeVar("T")
-Mailbox: TypeAlias = SimpleQueue[T] | GreenletQueue[T]
+type Mailbox[T] = SimpleQueue[T] | GreenletQueue[T]
 
 
 def new_mailbox() -> Mailbox[Any]:
@@ -58,7 +57,7 @@ class LoopEnded(RuntimeError):
     """A call came after the end of its loop, whose `ended` is the message."""
 
 
-class Loop(Generic[T]):
+class Loop[T]:
     """A thread that runs Trio, with an async context manager open in it until `stop`."""
 
     def __init__(self, manager: AbstractAsyncContextManager[T], *, ended: str = ENDED) -> None:
@@ -246,7 +245,7 @@ class Portal:
         self.loop = loop
         weakref.finalize(self, loop.end_as_garbage).atexit = False
 
-    def run(self, function: Callable[[], Awaitable[T]], *, is_limited: bool = True) -> T:
+    def run[T](self, function: Callable[[], Awaitable[T]], *, is_limited: bool = True) -> T:
         """Run an async function in the loop, and wait for it.
 
         Raises what the function raises, and the error of the caller's limits.

@@ -8,7 +8,7 @@ from collections.abc import Awaitable, Callable
 from contextlib import AbstractAsyncContextManager, suppress
 from functools import wraps
 from types import TracebackType
-from typing import Any, Generic, TypeVar
+from typing import Any
 
 import trio
 
@@ -26,7 +26,6 @@ OR_START = "To keep it for as long as the client, use the result of its `start()
 CACHE = Usage.of_call("client.cache(…)", "cache", OR_START)
 PRESENCE = Usage.of_call("client.presence(…)", "presence", OR_START)
 SETTINGS = Usage.of_call("client.settings(…)", "settings", OR_START)
-T = TypeVar("T")
 
 
 class NotBegun(Exception):
@@ -36,7 +35,7 @@ class NotBegun(Exception):
     """
 
 
-class RequiredBlock(AsyncUnentered, Generic[T]):
+class RequiredBlock[T](AsyncUnentered):
     """An async context manager that logs a warning if it is dropped without having been entered."""
 
     def __init__(self, what: str, manager: Callable[[], AbstractAsyncContextManager[T]]) -> None:
@@ -82,7 +81,7 @@ class RequiredBlock(AsyncUnentered, Generic[T]):
         return in_block
 
 
-class Startable(RequiredBlock[T], UnenteredCollection):
+class Startable[T](RequiredBlock[T], UnenteredCollection):
     """The result of `Client.settings`, `cache` or `presence`.  Use `async with`, or `start`."""
 
     def __init__(
@@ -125,7 +124,7 @@ class BlockSequence:
         self._nursery = nursery
         self._last: RequiredBlock[Any] | None = None
 
-    def next(self, manager: Callable[[], AbstractAsyncContextManager[T]]) -> RequiredBlock[T]:
+    def next[T](self, manager: Callable[[], AbstractAsyncContextManager[T]]) -> RequiredBlock[T]:
         """Raises RuntimeError if the previous item was not entered."""
         previous = self._last
         if previous is not None and not previous._is_used:

@@ -17,7 +17,7 @@ from dataclasses import dataclass
 from datetime import timedelta
 from functools import partial
 from operator import attrgetter
-from typing import Self, TypeVar, overload
+from typing import Self, overload
 
 import trio
 
@@ -43,7 +43,6 @@ from trioetcd.wire.support.tasks import background_tasks
 FIRST_POLL, MAX_POLL = 0.1, 10.0
 FORK_WAIT = 1.0  # seconds for which a forked child waits for the keys, before it uses its parent's
 CLOSED = "the cache is closed: its `with` block has exited, or it was stopped"
-T = TypeVar("T")
 # Reads the keys that changed since a revision, and their count.
 ReadChanged = Callable[[int], Awaitable[Listing]]
 
@@ -147,7 +146,7 @@ class Cache(Stoppable):
     @overload
     def get(self, key: Data) -> KeyValue | None: ...
     @overload
-    def get(self, key: Data, default: T) -> KeyValue | T: ...
+    def get[T](self, key: Data, default: T) -> KeyValue | T: ...
     def get(self, key: Data, default: object = None) -> object:
         """Return a key's `KeyValue`, or `default` if it does not exist.  No request is sent.
 

@@ -24,7 +24,7 @@ from contextlib import AsyncExitStack, asynccontextmanager
 from datetime import timedelta
 from functools import partial
 from math import inf
-from typing import Generic, Self, TypeVar
+from typing import Self
 
 import trio
 
@@ -42,10 +42,9 @@ PACE_SECONDS = 50e-6  # charged for parsing one key, which is several times what
 KEY_BYTES = 100  # of values count as one more key, because they may be JSON with many fields
 MAX_PAUSE_SECONDS = 1.0
 BUDGET_SECONDS = 2.0  # that may be charged in advance, so that a few changes are never delayed
-T = TypeVar("T")
 
 
-class Settings(Stoppable, Generic[T]):
+class Settings[T](Stoppable):
     """The result of `Client.settings`, whose `current` object is replaced when the keys change.
 
     Invariant: `current` was parsed from the keys of a single revision, unless it is the fallback.
@@ -180,7 +179,7 @@ class Settings(Stoppable, Generic[T]):
             self._current = parsed
 
 
-class _Reader(Generic[T]):
+class _Reader[T]:
     """The iterator of `changes`.  It has no queue, and compares `current` with its last result."""
 
     def __init__(self, settings: Settings[T], with_current: bool = False) -> None:
@@ -205,7 +204,7 @@ class _Reader(Generic[T]):
 
 
 @asynccontextmanager
-async def open_settings(
+async def open_settings[T](
     client: BaseClient,
     prefix: Data,
     kind: type[T],

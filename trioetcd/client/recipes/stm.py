@@ -19,7 +19,7 @@ import random
 from collections.abc import AsyncIterator, Awaitable, Callable
 from contextlib import AsyncExitStack, asynccontextmanager
 from datetime import timedelta
-from typing import Literal, TypeVar, get_args
+from typing import Literal, get_args
 from weakref import WeakValueDictionary
 
 import trio
@@ -52,7 +52,6 @@ read-committed         Nothing is checked, so the function never runs again.
 MAX_ATTEMPTS = 1000
 FIRST_PAUSE, MAX_PAUSE = 0.001, 0.2  # seconds at most, before the next attempt
 LOCK_WAIT_SECONDS = 10.0  # to wait for earlier tasks, before trying anyway
-T = TypeVar("T")
 
 
 class STM:
@@ -222,7 +221,7 @@ class RetryOrder:
                 lock.release()
 
 
-def call_async(function: Callable[..., Awaitable[T]], *arguments: object) -> Awaitable[T]:
+def call_async[T](function: Callable[..., Awaitable[T]], *arguments: object) -> Awaitable[T]:
     """Call the function of an STM.  Raises TypeError if it is not async."""
     result = function(*arguments)
     if not inspect.isawaitable(result):
@@ -230,7 +229,7 @@ def call_async(function: Callable[..., Awaitable[T]], *arguments: object) -> Awa
     return result
 
 
-async def run_stm(
+async def run_stm[T](
     client: BaseClient,
     function: Callable[[STM], Awaitable[T]],
     isolation: Isolation,

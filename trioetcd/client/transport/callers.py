@@ -6,10 +6,7 @@ QuerySet does on its transaction, and it may be slow, which on Trio's thread wou
 
 from collections.abc import Callable
 from contextvars import ContextVar
-from typing import Any, Protocol, TypeVar, TypeVarTuple
-
-T = TypeVar("T")
-Ts = TypeVarTuple("Ts")
+from typing import Any, Protocol
 
 
 class BlockingCall(Protocol):
@@ -20,7 +17,7 @@ class BlockingCall(Protocol):
 current_call = ContextVar[BlockingCall]("current_call")  # the one that a Trio task runs for
 
 
-async def on_callers_thread(function: Callable[[*Ts], T], *arguments: *Ts) -> T:
+async def on_callers_thread[*Ts, T](function: Callable[[*Ts], T], *arguments: *Ts) -> T:
     """Call the function on the caller's thread, or right here if no other thread waits."""
     call = current_call.get(None)
     result: T = function(*arguments) if call is None else await call.ask(function, *arguments)

@@ -3,25 +3,17 @@
 from collections.abc import Awaitable, Callable
 from contextlib import suppress
 from itertools import count
-from typing import TYPE_CHECKING, TypeVar
+from typing import TYPE_CHECKING
 
 import trio
 
-from trioetcd.client.transport.endpoints import (
-    LOCAL,
-    WRITE,
-    A,
-    Endpoints,
-    Kind,
-)
+from trioetcd.client.transport.endpoints import LOCAL, WRITE, Endpoints, Kind
 from trioetcd.client.transport.namespace import with_prefix
 from trioetcd.wire.errors import EtcdError
 from trioetcd.wire.grpc.client.calls import ClientStreamingCall
 
 if TYPE_CHECKING:
     from google.protobuf.message import Message
-
-T = TypeVar("T")
 
 
 class Calls:
@@ -30,7 +22,7 @@ class Calls:
     def __init__(self, endpoints: Endpoints) -> None:
         self._endpoints = endpoints
 
-    async def call(
+    async def call[A: Message](
         self, path: str, request: "Message", kind: Kind[A], *, is_write: bool = False
     ) -> A:
         """Call any gRPC method by its path, such as "/etcdserverpb.KV/Range".
@@ -40,7 +32,7 @@ class Calls:
         """
         return await call(self._endpoints, path, request, kind, is_write=is_write)
 
-    async def answers(self, path: str, request: "Message", kind: Kind[A]) -> list[A]:
+    async def answers[A: Message](self, path: str, request: "Message", kind: Kind[A]) -> list[A]:
         """Call a streaming gRPC method by its path, and return all its responses as a list."""
         encoded = with_prefix(self._endpoints.prefix, path, request.SerializeToString())
 
@@ -64,7 +56,7 @@ class ClientPart:
         self._calls = Calls(endpoints)
 
 
-async def call(
+async def call[A: Message](
     endpoints: Endpoints, path: str, request: "Message", kind: Kind[A], *, is_write: bool = False
 ) -> A:
     """`Calls.call` with explicit endpoints."""
@@ -72,7 +64,7 @@ async def call(
     return await endpoints.call(path, request.SerializeToString(), kind, call_kind)
 
 
-async def retry_forever(endpoints: Endpoints, read: Callable[[], Awaitable[T]]) -> T:
+async def retry_forever[T](endpoints: Endpoints, read: Callable[[], Awaitable[T]]) -> T:
     """Repeat a read until a server answers, without a time limit, for long operations.
 
     Raises EtcdError if it is refused.

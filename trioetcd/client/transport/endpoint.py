@@ -13,7 +13,7 @@ The endpoint's owner reads `health` to decide where new calls go, and does all r
 
 from collections.abc import Awaitable, Callable, Iterable
 from contextlib import suppress
-from typing import Generic, Protocol, TypeVar
+from typing import Final, Protocol
 
 import trio
 
@@ -30,8 +30,6 @@ from trioetcd.wire.errors import EtcdError
 from trioetcd.wire.grpc.client.calls import ClientStreamingCall, StreamObserver
 from trioetcd.wire.grpc.client.channel import Channel
 from trioetcd.wire.http2.headers import Headers
-
-C = TypeVar("C", bound=ServerChannel, covariant=True)
 
 
 class Owner(Protocol):
@@ -55,11 +53,11 @@ class Owner(Protocol):
         """Called when the endpoint has replaced a connection that did not serve."""
 
 
-class Endpoint(Generic[C]):
+class Endpoint[C: ServerChannel]:
     """A channel, which keeps a connection to one address, and the health of the member there."""
 
     def __init__(self, channel: C, owner: Owner) -> None:
-        self.channel = channel
+        self.channel: Final = channel  # so that the class is covariant
         self.health = Health()
         self._owner = owner
         self._now = trio.lowlevel.current_clock().current_time

@@ -11,7 +11,7 @@ from contextlib import contextmanager, nullcontext
 from copy import copy
 from enum import Enum, auto
 from math import inf
-from typing import TYPE_CHECKING, NamedTuple, Protocol, TypeVar
+from typing import TYPE_CHECKING, NamedTuple, Protocol
 
 import trio
 from google.protobuf.message import DecodeError
@@ -54,7 +54,6 @@ from trioetcd.wire.support.tasks import checkpoint_if_late
 
 DAMAGED_ROUNDS = 6  # after which even a patient client reports that all its endpoints are damaged
 
-T = TypeVar("T")
 Server = Endpoint[ServerChannel]
 _NO_LIMIT = nullcontext()
 
@@ -153,7 +152,7 @@ class Endpoints:
         view.prefix, view.timeout = self.prefix + prefix, timeout
         return view
 
-    def decode(self, kind: Kind[A], data: bytes) -> A:
+    def decode[A: Message](self, kind: Kind[A], data: bytes) -> A:
         """Parse a response, and remove the namespace from its keys.  Raises EtcdError."""
         response = decoded(kind, data)
         if self.prefix:
@@ -257,7 +256,7 @@ class Endpoints:
     # -- Unary calls
 
     @trio.lowlevel.enable_ki_protection  # see `ChannelConnection.call`
-    async def call(
+    async def call[A: Message](
         self,
         path: str,
         request: bytes,
@@ -336,7 +335,7 @@ class Endpoints:
             raise denial
         return token
 
-    async def logged_in(self, call: Callable[[Headers], Awaitable[T]]) -> T:
+    async def logged_in[T](self, call: Callable[[Headers], Awaitable[T]]) -> T:
         """Make a call with a token, and repeat it while the server refuses the token."""
         metadata, refusals = await self.metadata(), self.token_refusals()
         while True:
@@ -345,7 +344,7 @@ class Endpoints:
             except STALE as error:
                 metadata = await self.next_token(refusals, error, metadata)
 
-    async def repeated(self, attempt: Callable[[], Awaitable[T]]) -> T:
+    async def repeated[T](self, attempt: Callable[[], Awaitable[T]]) -> T:
         """Give an exchange on a stream the retries and the timeout of a read.  Raises EtcdError."""
         retries: _RetryState | None = None
         failure: EtcdError | None = None  # of the last attempt
@@ -363,7 +362,9 @@ class Endpoints:
                 raise
             raise timeout from failure
 
-    async def _ask(self, path: str, request: bytes, kind: Kind[A], metadata: Headers) -> A:
+    async def _ask[A: Message](
+        self, path: str, request: bytes, kind: Kind[A], metadata: Headers
+    ) -> A:
         return await self.call(path, request, kind, LOCAL, metadata)
 
     # -- Streams, and tokens
@@ -438,7 +439,7 @@ class Endpoints:
                 return stream
         raise AssertionError("unreachable")
 
-    async def converse(
+    async def converse[T](
         self, path: str, metadata: Headers, talk: Callable[[ClientStreamingCall], Awaitable[T]]
     ) -> T:
         """Run `talk` with a new stream, and return its result; again if a learner refused it."""
@@ -490,16 +491,14 @@ class _RetryState:
 if TYPE_CHECKING:
     from google.protobuf.message import Message
 
-A = TypeVar("A", bound="Message", covariant=True)
 
-
-class Kind(Protocol[A]):
+class Kind[A: Message](Protocol):
     """A message's class."""
 
     def FromString(self, data: bytes, /) -> A: ...
 
 
-def decoded(kind: Kind[A], data: bytes) -> A:
+def decoded[A: Message](kind: Kind[A], data: bytes) -> A:
     """Parse a response.  Raises EtcdError if it is malformed."""
     try:
         return kind.FromString(data)

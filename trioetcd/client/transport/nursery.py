@@ -8,7 +8,6 @@ there.  None needs a restart, because the next call starts the tasks that it nee
 from collections.abc import Awaitable, Callable, Iterator
 from contextlib import contextmanager
 from contextvars import ContextVar
-from typing import TypeVarTuple
 
 import trio
 
@@ -16,7 +15,6 @@ from trioetcd.client.errors import log
 from trioetcd.client.transport.tracing import is_background
 from trioetcd.wire.support.tasks import split
 
-Ts = TypeVarTuple("Ts")
 _is_supervised = ContextVar("is_supervised", default=False)
 
 
@@ -26,7 +24,9 @@ class IsolatingNursery:
     def __init__(self, nursery: trio.Nursery) -> None:
         self._nursery = nursery
 
-    def start_soon(self, function: Callable[[*Ts], Awaitable[object]], *arguments: *Ts) -> None:
+    def start_soon[*Ts](
+        self, function: Callable[[*Ts], Awaitable[object]], *arguments: *Ts
+    ) -> None:
         """Raises RuntimeError if the client is closed."""
 
         async def run() -> None:

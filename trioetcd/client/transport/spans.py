@@ -12,6 +12,7 @@ from functools import partial
 from itertools import islice
 from typing import Any
 
+from google.protobuf.message import Message
 from opentelemetry import context, trace
 from opentelemetry.trace import Span, SpanKind, StatusCode, TraceFlags
 from opentelemetry.trace.propagation.tracecontext import TraceContextTextMapPropagator
@@ -19,7 +20,7 @@ from opentelemetry.trace.propagation.tracecontext import TraceContextTextMapProp
 from trioetcd.client.errors import shown
 from trioetcd.client.transport.channels import Connection, ServerChannel
 from trioetcd.client.transport.endpoint import Endpoint
-from trioetcd.client.transport.endpoints import A, CallKind, Endpoints, Kind
+from trioetcd.client.transport.endpoints import CallKind, Endpoints, Kind
 from trioetcd.client.transport.namespace import keys_in
 from trioetcd.client.transport.tracing import (
     JobSource,
@@ -133,7 +134,7 @@ class TracedEndpoints(Endpoints):
         super().__init__(*arguments)
         self.tracer = SpanTracer(tracing)
 
-    async def call(
+    async def call[A: Message](
         self,
         path: str,
         request: bytes,

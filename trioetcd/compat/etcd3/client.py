@@ -4,7 +4,7 @@ import os
 from collections.abc import Callable, Iterable, Iterator, Sequence
 from contextlib import ExitStack
 from dataclasses import dataclass
-from typing import IO, TYPE_CHECKING, Any, Self, TypeAlias, TypeVar
+from typing import IO, TYPE_CHECKING, Any, Self, TypeAlias
 
 from trioetcd import blocking
 from trioetcd.client import TLSSettings
@@ -45,7 +45,6 @@ ALARM_TYPES = {"none": pb.NONE, "no space": pb.NOSPACE}
 
 Path: TypeAlias = str | os.PathLike[str]
 Cancel: TypeAlias = Callable[[], None]
-M = TypeVar("M", bound="Message")
 
 
 class KVMetadata:
@@ -180,16 +179,18 @@ class MultiEndpointEtcd3Client:
     def __exit__(self, *_: object) -> None:
         self.close()
 
-    def _rpc(self, method: str, request: Message, kind: Kind[M], *, is_write: bool = False) -> M:
+    def _rpc[M: Message](
+        self, method: str, request: Message, kind: Kind[M], *, is_write: bool = False
+    ) -> M:
         path = f"/etcdserverpb.{method}"
         self._connections.check_size(request)
         return self._connections.run(lambda one: one.call(path, request, kind, is_write=is_write))
 
-    def _read(self, method: str, request: Message, kind: Kind[M]) -> M:
+    def _read[M: Message](self, method: str, request: Message, kind: Kind[M]) -> M:
         with etcd3_errors():
             return self._rpc(method, request, kind)
 
-    def _write(self, method: str, request: Message, kind: Kind[M]) -> M:
+    def _write[M: Message](self, method: str, request: Message, kind: Kind[M]) -> M:
         with etcd3_errors():
             return self._rpc(method, request, kind, is_write=True)
 

@@ -10,7 +10,7 @@ import random
 import time
 from collections.abc import Callable, Iterable, Iterator
 from contextlib import contextmanager
-from typing import TYPE_CHECKING, Any, TypeVar
+from typing import TYPE_CHECKING, Any
 
 from trioetcd import blocking
 from trioetcd.client import MaybeApplied, Retry, TLSSettings
@@ -33,7 +33,6 @@ if TYPE_CHECKING:
     from google.protobuf.message import Message
 
 CLOSED = "Cannot invoke RPC on closed channel!"  # grpcio's words, which programs look for
-T = TypeVar("T")
 
 
 class Endpoint:
@@ -155,7 +154,7 @@ class Connections:
     def for_watches(self) -> blocking.Client:
         return self._with_timeout.get(None) or self._with_timeout[self.current]
 
-    def run(self, call: Callable[[blocking.Client], T], *, is_stream: bool = False) -> T:
+    def run[T](self, call: Callable[[blocking.Client], T], *, is_stream: bool = False) -> T:
         """Make a call at the current endpoint; with `failover`, at the others if that is safe.
 
         Unless it opens a stream, `call` must only return the result of one method of the client.

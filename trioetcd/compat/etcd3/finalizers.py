@@ -12,7 +12,6 @@ call needs, such as that of an import.
 from collections.abc import Awaitable, Callable, Hashable
 from functools import partial
 from math import inf
-from typing import TypeVar
 
 import outcome
 import trio
@@ -25,12 +24,11 @@ from trioetcd.wire.support.portability.os_processes import steady_seconds
 
 CALL_SECONDS = 5.0  # at most, for one call
 REFUSAL_SECONDS = 30.0  # after a timeout, since one collection can run thousands of finalizers
-T = TypeVar("T")
 
 _timed_out_at: dict[Hashable, float] = {}  # by server
 
 
-def run_on_own_thread(
+def run_on_own_thread[T](
     call: Callable[[], Awaitable[T]], server: Hashable, timeout: float | None
 ) -> T:
     """Await the call in a new run of Trio, and block until it ends.  Raises EtcdError."""

@@ -11,7 +11,7 @@ from collections.abc import AsyncIterator, Awaitable, Callable, Hashable, Iterat
 from contextlib import ExitStack, asynccontextmanager, closing, contextmanager, suppress
 from dataclasses import dataclass, field, replace
 from functools import partial
-from typing import Any, TypeVar
+from typing import Any
 
 import trio
 
@@ -32,8 +32,6 @@ from trioetcd.wire.net.network import Address, Network, RealNetwork
 from trioetcd.wire.support.log import NullLog
 from trioetcd.wire.support.tasks import is_in_trio, outer_nursery
 from trioetcd.wire.tls.factory import ClientTLS, TLSSettings
-
-T = TypeVar("T")
 
 
 @dataclass(frozen=True)
@@ -65,7 +63,7 @@ class SharingClient:
         portal = self._portals.get(os.getpid())
         return portal is not None and portal.has_ended
 
-    def call_on_own_thread(
+    def call_on_own_thread[T](
         self, call: Callable[[Client], Awaitable[T]], timeout: float | None
     ) -> T:
         """Make one attempt.  It starts with the client's token, because a login is slow."""
@@ -142,7 +140,7 @@ class _ClientPortal(Portal):
         self._end_session.atexit = False
         super().run(partial(session.open, self.loop.value), is_limited=False)
 
-    def run(self, function: Callable[[], Awaitable[T]], *, is_limited: bool = True) -> T:
+    def run[T](self, function: Callable[[], Awaitable[T]], *, is_limited: bool = True) -> T:
         """Calls without limits clean up, as at the end of a watch, so they outlast `close`."""
         call = partial(self.session.call, function) if is_limited else function
         return super().run(call, is_limited=is_limited)
@@ -196,7 +194,7 @@ class _Session:
         endpoints = Endpoints(channels, rng, settings.retry, self.credentials)
         self.client = Client(endpoints, IsolatingNursery(pool.nursery))
 
-    async def call(self, function: Callable[[], Awaitable[T]]) -> T:
+    async def call[T](self, function: Callable[[], Awaitable[T]]) -> T:
         """Raises RuntimeError if the session is closed before the function has returned."""
         if not self._is_closed:
             with trio.CancelScope() as scope:

@@ -3,7 +3,6 @@
 import logging
 import time
 from collections.abc import Callable
-from typing import TypeVar
 
 from trioetcd import blocking, errors
 from trioetcd.compat.torchrun.settings import Settings
@@ -28,7 +27,6 @@ _ADVICE = {
     errors.LeaseNotFound.text: "The job's keys have expired (ttl={ttl}): start the job again.",
 }
 
-T = TypeVar("T")
 log = logging.getLogger("trioetcd.torchrun")
 
 
@@ -48,7 +46,7 @@ class Connection:
             timeout=ATTEMPT_SECONDS,
         )
 
-    def call(self, request: Callable[[blocking.Client], T]) -> T:
+    def call[T](self, request: Callable[[blocking.Client], T]) -> T:
         """Run `request`, which must be safe to repeat, until it gets a response.
 
         Raises:

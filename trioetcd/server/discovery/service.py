@@ -11,7 +11,6 @@ from contextlib import AsyncExitStack, asynccontextmanager
 from dataclasses import dataclass
 from functools import partial
 from itertools import count
-from typing import TypeVar
 
 import trio
 
@@ -27,8 +26,6 @@ from trioetcd.wire.support.log import Log
 from trioetcd.wire.tls.factory import ClientTLS
 
 LONGEST_PAUSE = 8  # doublings of a second between retries
-
-T = TypeVar("T")
 
 
 @dataclass(frozen=True)
@@ -103,7 +100,7 @@ def _parsed(text: str) -> dict[str, tuple[str, ...]]:
     return members
 
 
-async def _retry(call: Callable[[], Awaitable[T]], what: str, log: Log, rng: random.Random) -> T:
+async def _retry[T](call: Callable[[], Awaitable[T]], what: str, log: Log, rng: random.Random) -> T:
     """Repeat a call until the service responds."""
     for failures in count(1):
         try:

@@ -7,7 +7,7 @@ from collections.abc import Callable, Sequence
 from dataclasses import dataclass
 from functools import partial
 from itertools import chain, starmap
-from typing import Any, TypeVar
+from typing import Any
 
 import trio
 
@@ -27,7 +27,6 @@ from trioetcd.wire.pb import etcdserverpb
 from trioetcd.wire.support.fan_out import ask_all
 
 _NO_ARGUMENTS = "endpoint {} command accepts no arguments; use --endpoints or --cluster"
-M = TypeVar("M", etcdserverpb.StatusResponse, etcdserverpb.HashKVResponse)
 _ALARMS = ("NONE", "NOSPACE", "CORRUPT")
 
 
@@ -140,7 +139,7 @@ async def status(invocation: Invocation) -> None:
         raise CommandFailed("", Exit.ERROR)
 
 
-def _show(
+def _show[M: (etcdserverpb.StatusResponse, etcdserverpb.HashKVResponse)](
     session: Session,
     name: str,
     found: Sequence[tuple[str, M]],

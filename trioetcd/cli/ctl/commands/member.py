@@ -4,7 +4,7 @@ Source: etcd etcdctl/ctlv3/command/member_command.go.
 """
 
 from collections.abc import Sequence
-from typing import TYPE_CHECKING, Any, TypeVar
+from typing import TYPE_CHECKING, Any
 
 from trioetcd.actors.cluster.member import Member
 from trioetcd.actors.cluster.urls import check_urls
@@ -27,12 +27,6 @@ from trioetcd.wire.support.hints import hinted
 if TYPE_CHECKING:
     from google.protobuf.message import Message
 
-Changed = TypeVar(
-    "Changed",
-    etcdserverpb.MemberRemoveResponse,
-    etcdserverpb.MemberUpdateResponse,
-    etcdserverpb.MemberPromoteResponse,
-)
 _CLUSTER = "/etcdserverpb.Cluster"
 _COLUMNS = ("ID", "Status", "Name", "Peer Addrs", "Client Addrs", "Is Learner")
 _NO_ID = "member ID is not provided"
@@ -222,9 +216,13 @@ async def _member_id(invocation: Invocation) -> int:
         raise hinted(Misused(f"bad member ID arg ({error}), expecting ID in Hex"), hint) from error
 
 
-async def _change(
-    invocation: Invocation, method: str, request: Message, kind: Kind[Changed], done: str
-) -> None:
+async def _change[
+    Changed: (
+        etcdserverpb.MemberRemoveResponse,
+        etcdserverpb.MemberUpdateResponse,
+        etcdserverpb.MemberPromoteResponse,
+    )
+](invocation: Invocation, method: str, request: Message, kind: Kind[Changed], done: str) -> None:
     answer = await invocation.session.call(f"{_CLUSTER}/{method}", request, kind, is_write=True)
     text = f"{done} cluster {answer.header.cluster_id:16x}\n"
     _show(invocation.session, answer, text)

@@ -7,7 +7,7 @@ import re
 from collections.abc import Callable, Iterator, Sequence
 from functools import partial
 from io import BytesIO
-from typing import BinaryIO, TypeVar
+from typing import BinaryIO
 
 from trioetcd.cli.console import Console
 from trioetcd.cli.ctl.arguments import BadNumber, parse_hex, parse_signed
@@ -37,7 +37,6 @@ _Compare = etcdserverpb.Compare
 RESULTS = {"=": 0, ">": 1, "<": 2, "!=": 3}
 MAX_LINES = 100_000  # servers accept 128 in each part by default
 INCOMPLETE = "the input must have three parts, and an empty line after each of them"
-T = TypeVar("T")
 
 
 def split_words(line: str) -> list[str]:
@@ -150,7 +149,7 @@ def _lines(console: Console) -> Iterator[str]:
         yield line.decode(errors="surrogateescape")
 
 
-def _section(lines: Iterator[str], parse: Callable[[str], T]) -> list[T]:
+def _section[T](lines: Iterator[str], parse: Callable[[str], T]) -> list[T]:
     """The lines up to an empty one.  Raises CommandFailed, also if the input ends before it."""
     found: list[T] = []
     while True:
@@ -179,7 +178,7 @@ async def txn(invocation: Invocation) -> None:
         )
     lines = _lines(console)
 
-    def section(title: str, parse: Callable[[str], T]) -> Sequence[T]:
+    def section[T](title: str, parse: Callable[[str], T]) -> Sequence[T]:
         if invocation.parsed.is_on("interactive"):
             console.print(f"{title}\n")
         return _section(lines, parse)

@@ -4,7 +4,6 @@ from collections.abc import AsyncIterator, Awaitable, Callable, Mapping, Sequenc
 from contextlib import asynccontextmanager, suppress
 from functools import partial
 from http import HTTPStatus
-from typing import TypeVar
 from urllib.parse import quote, urlencode
 
 import trio
@@ -43,7 +42,6 @@ from trioetcd.wire.net.network import Address, Network, NetworkError
 from trioetcd.wire.version import ETCD_VERSION, RELEASE
 
 BODY_BYTES = 32 << 20  # largest body of a change
-T = TypeVar("T")
 
 READS: Mapping[str, Callable[[Cluster, Query], Awaitable[JSONObject]]] = {
     "health": members.health,
@@ -193,7 +191,7 @@ class Pages:
         return self._clusters[name]
 
 
-async def _run(
+async def _run[T](
     handlers: Mapping[str, Callable[..., Awaitable[T]]], what: str, cluster: Cluster, *rest: object
 ) -> T:
     async with needing(cluster.session, RIGHTS.get(what, READING)):

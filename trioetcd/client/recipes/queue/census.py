@@ -9,7 +9,6 @@ from collections.abc import Awaitable, Callable, Sequence
 from contextlib import suppress
 from dataclasses import dataclass, field
 from functools import partial
-from typing import TypeVar
 
 from trioetcd.client.base import BaseClient
 from trioetcd.client.recipes.queue.protocol.keys import QueueKeys
@@ -21,7 +20,6 @@ from trioetcd.wire.errors import Compacted, PermissionDenied
 COUNTED_KEYS = 500  # in the first page
 MAX_PAGE_KEYS = 16_000  # at which the pages of a long scan stop growing
 CHECKED_KEYS = 128  # that are read by their names in one transaction; etcd's limit
-T = TypeVar("T")
 
 
 @dataclass(slots=True)
@@ -38,7 +36,7 @@ class Census:
         return len(self.listed) + sum(self.unlisted.values())
 
 
-async def despite_compactions(read: Callable[[], Awaitable[T]]) -> T:
+async def despite_compactions[T](read: Callable[[], Awaitable[T]]) -> T:
     """Repeat a read that begins at the current revision, if a compaction overtakes it."""
     while True:
         with suppress(Compacted):

@@ -14,7 +14,7 @@ record must not stop the job, so it counts as missing.
 
 import json
 from dataclasses import asdict, dataclass
-from typing import Any, TypeVar, get_type_hints
+from typing import Any, get_type_hints
 
 from trioetcd.client.recipes.schedule.times import Times
 from trioetcd.client.values import KeyValue
@@ -47,16 +47,17 @@ class Timestamp:
     time: float  # seconds since 1970
 
 
-Record = TypeVar("Record", RunRecord, Times, Timestamp)
 # For each class, the types of its fields by name, such as {"time": float}.
 _FIELD_TYPES = {kind: get_type_hints(kind) for kind in (RunRecord, Times, Timestamp)}
 
 
-def encode(record: Record) -> bytes:
+def encode[Record: (RunRecord, Times, Timestamp)](record: Record) -> bytes:
     return json.dumps(asdict(record)).encode()
 
 
-def decode(kind: type[Record], kv: KeyValue | None) -> Record | None:
+def decode[Record: (RunRecord, Times, Timestamp)](
+    kind: type[Record], kv: KeyValue | None
+) -> Record | None:
     """Read a record of the class `kind` from a key.  Return None if it is missing or damaged.
 
     Every field must be present with its declared type.  Unknown fields are ignored, so that a later

@@ -20,7 +20,7 @@ from collections.abc import Callable, Mapping, Set
 from contextlib import suppress
 from dataclasses import MISSING, dataclass, replace
 from types import NoneType
-from typing import Any, Literal, TypeVar, get_args, get_type_hints
+from typing import Any, Literal, get_args, get_type_hints
 
 from trioetcd.client.errors import InvalidSettings
 from trioetcd.client.recipes.settings_parser import hints, matching, scalars
@@ -28,11 +28,10 @@ from trioetcd.client.recipes.settings_parser.entries import Entry, Unreadable, r
 from trioetcd.client.recipes.settings_parser.hints import Field, Location
 from trioetcd.client.recipes.settings_parser.problems import Source
 
-T = TypeVar("T")
 _NULLS = ("", "null", "none")
 
 
-def parse_settings(
+def parse_settings[T](
     kind: type[T],
     values: Mapping[str, bytes],
     prefix: str,

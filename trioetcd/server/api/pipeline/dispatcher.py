@@ -15,7 +15,7 @@ from collections.abc import Awaitable, Callable
 from functools import partial
 from itertools import groupby
 from operator import attrgetter
-from typing import Any, TypeVar
+from typing import Any
 
 import trio
 
@@ -41,8 +41,6 @@ from trioetcd.wire.grpc.server.handlers import UnaryTasks
 from trioetcd.wire.grpc.server.service import Registry, UnaryCall
 from trioetcd.wire.net.network import Peer
 from trioetcd.wire.support.invariant import invariant
-
-T = TypeVar("T")
 
 Handler = Callable[[UnaryCall, "Batch"], None]
 """Serves a call of a batch.  May raise EtcdError, which refuses the call, or NotYetApplied."""
@@ -113,7 +111,7 @@ class Batch:
             self._shared = make, make()
         return self._shared[1]
 
-    def gather(self, receiver: Callable[[list[T]], None], item: T) -> None:
+    def gather[T](self, receiver: Callable[[list[T]], None], item: T) -> None:
         """Have the next `flush` call `receiver` once, with the items of all connections in order.
 
         The receiver must neither wait nor raise.

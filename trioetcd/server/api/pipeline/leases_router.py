@@ -14,7 +14,6 @@ from collections.abc import Callable, Sequence
 from functools import partial
 from itertools import takewhile
 from math import inf
-from typing import TypeVar
 
 import trio
 from google.protobuf.message import DecodeError, Message
@@ -62,7 +61,6 @@ _QUERY = struct.Struct(">qB")  # lease, kind
 _RESULT = struct.Struct(">qq")  # seconds left, granted TTL
 _NOT_FOUND, _SEND_ALONE = 0, -1
 
-M = TypeVar("M", bound=Message)
 Respond = Callable[[TimeLeft | EtcdError], None]
 
 
@@ -356,7 +354,7 @@ def _encode_result(result: Result | None) -> bytes:
     return _RESULT.pack(0, _NOT_FOUND if isinstance(result, LeaseNotFound) else _SEND_ALONE)
 
 
-def _decoded(kind: type[M], response: bytes) -> M:
+def _decoded[M: Message](kind: type[M], response: bytes) -> M:
     try:
         return kind.FromString(response)
     except DecodeError as error:

@@ -8,7 +8,6 @@ from contextlib import asynccontextmanager
 from dataclasses import dataclass
 from functools import partial
 from itertools import groupby
-from typing import TypeVar
 
 import trio
 from google.protobuf.message import DecodeError, Message
@@ -24,8 +23,6 @@ from trioetcd.wire.errors import (
 from trioetcd.wire.grpc.local.stream import BufferedStream
 from trioetcd.wire.grpc.local.unary import LocalResponder, call_unary
 from trioetcd.wire.grpc.server.service import Context, Method, Registry, Responder, UnaryCall
-
-M = TypeVar("M", bound=Message)
 
 Respond = Callable[[UnaryCall, bytes], None]
 """Continues a call, given the response to its relayed call.  May raise EtcdError or DecodeError."""
@@ -127,7 +124,7 @@ class Caller:
         except EtcdError as refusal:
             raise _wrapped(refusal) from refusal
 
-    def parse(self, kind: type[M], response: bytes) -> M:
+    def parse[M: Message](self, kind: type[M], response: bytes) -> M:
         """Parse a response that has stored rows.  Raises EtcdError if one is damaged."""
         try:
             return kind.FromString(response)

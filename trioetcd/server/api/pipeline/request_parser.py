@@ -4,7 +4,7 @@ Protobuf's parser keeps unknown fields in the message that has them.  `parse` lo
 nested messages, too; `parse_flat` is faster, for requests that have none.
 """
 
-from typing import TypeVar, cast
+from typing import cast
 
 from google.protobuf.descriptor import Descriptor, FieldDescriptor
 from google.protobuf.message import DecodeError, Message
@@ -19,10 +19,8 @@ from trioetcd.wire.pb.varint import encode
 IS_LENIENT = IS_PURE_PYTHON
 INVALID = "proto: cannot parse invalid wire-format data"  # for more fields than are decoded
 
-M = TypeVar("M", bound=Message)
 
-
-def parse(kind: type[M], call: UnaryCall) -> M:
+def parse[M: Message](kind: type[M], call: UnaryCall) -> M:
     """The request of a unary call, without unknown fields.
 
     Also prepares `call.payload` for the log: a payload that only etcd's decoder accepts is encoded
@@ -35,7 +33,7 @@ def parse(kind: type[M], call: UnaryCall) -> M:
     return message
 
 
-def parse_flat(kind: type[M], call: UnaryCall) -> M:
+def parse_flat[M: Message](kind: type[M], call: UnaryCall) -> M:
     """`parse` for a type of message without nested messages."""
     payload = call.payload
     try:
@@ -49,7 +47,7 @@ def parse_flat(kind: type[M], call: UnaryCall) -> M:
     return parse(kind, call)
 
 
-def parse_streamed(kind: type[M], payload: bytes) -> M:
+def parse_streamed[M: Message](kind: type[M], payload: bytes) -> M:
     """`parse` for a message of a stream, where gRPC has another error message."""
     try:
         return _parse(kind, payload)[0]
@@ -58,7 +56,7 @@ def parse_streamed(kind: type[M], payload: bytes) -> M:
         raise Refused(Status.INTERNAL, text) from None
 
 
-def _parse(kind: type[M], payload: bytes) -> tuple[M, bytes]:
+def _parse[M: Message](kind: type[M], payload: bytes) -> tuple[M, bytes]:
     """The message, and its bytes in a form that every parser accepts."""
     try:
         message = kind.FromString(payload)

@@ -5,7 +5,6 @@ A slice that takes too long is counted under its `kind`, from which `doctor` der
 """
 
 from collections.abc import Callable
-from typing import TypeVar
 
 import trio
 
@@ -13,10 +12,8 @@ from trioetcd.actors.mvcc.step_limits import Slices
 from trioetcd.server.api.pipeline.clients import Client
 from trioetcd.wire.support.timing import long_steps
 
-T = TypeVar("T")
 
-
-async def run_slice(step: Callable[[], T], client: Client, kind: str = "scans") -> T:
+async def run_slice[T](step: Callable[[], T], client: Client, kind: str = "scans") -> T:
     """Call `step` in the client's turn, and charge its time to the client."""
     await client.turn()
     steps, began = long_steps(), trio.current_time()
@@ -33,7 +30,7 @@ async def read_through(step: Callable[[], bool], client: Client, kind: str = "sc
         pass
 
 
-async def in_turns(work: Slices[T], client: Client, kind: str = "scans") -> T:
+async def in_turns[T](work: Slices[T], client: Client, kind: str = "scans") -> T:
     """Run an iterator to its end, one item in each turn; return its value."""
     results: list[T] = []
 

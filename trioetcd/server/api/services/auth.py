@@ -11,7 +11,7 @@ from collections import Counter
 from collections.abc import Callable, Collection, Iterator
 from contextlib import contextmanager
 from functools import partial
-from typing import Protocol, TypeVar
+from typing import Protocol
 
 import trio
 from google.protobuf.message import Message
@@ -237,8 +237,6 @@ THREADS = 2  # for hashing; the remaining CPU time is for other calls
 MAX_WAITING = 1024  # passwords; half a minute of work at the default cost
 ASSURED = 4  # passwords that a client may have waiting even if others have used up MAX_WAITING
 
-T = TypeVar("T")
-
 
 class Passwords:
     """Hashes and checks passwords on the executor, a few at a time; clients take turns."""
@@ -261,7 +259,7 @@ class Passwords:
     async def check(self, password: str, hashed: bytes, client: Client) -> bool:
         return await self._run(client, matches_hash, password, hashed)
 
-    async def _run(self, client: Client, function: Callable[..., T], *arguments: object) -> T:
+    async def _run[T](self, client: Client, function: Callable[..., T], *arguments: object) -> T:
         client.calls += 1
         with self._queued(client):
             async with self._threads.slot(client):

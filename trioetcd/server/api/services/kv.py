@@ -8,7 +8,6 @@ Source: etcd server/etcdserver/api/v3rpc/key.go, quota.go; server/etcdserver/v3_
 from collections.abc import Callable
 from functools import partial
 from itertools import groupby
-from typing import TypeVar
 
 import trio
 
@@ -60,7 +59,6 @@ _SERIALIZABLE = b"\x38\x01"  # RangeRequest.serializable (field 7) = true
 # The fields that may follow the key of a plain get, and whether they make it serializable.
 _GET_OPTIONS = {b"": False, _ONE_ROW: False, _SERIALIZABLE: True, _ONE_ROW + _SERIALIZABLE: True}
 
-R = TypeVar("R")
 _RangeRequest = etcdserverpb.RangeRequest
 _TxnRequest = etcdserverpb.TxnRequest
 _LongTxn = tuple[UnaryCall, Txn, TxnFacts, Slices[None]]  # with the rest of its validation
@@ -247,7 +245,7 @@ class KVService:
         batch.sent_bytes += self._send_range(call, cursor)
         return None
 
-    def _timed(
+    def _timed[R](
         self,
         kind: str,
         answer: Callable[[R, UnaryCall, Batch], _LongRead | None],
