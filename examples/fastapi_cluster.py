@@ -76,7 +76,7 @@ def node_settings() -> NodeSettings:
 
 
 @asynccontextmanager
-async def open_service() -> AsyncGenerator[Service, None]:
+async def open_service() -> AsyncGenerator[Service]:
     async with (
         aio.open_node(node_settings()) as node,
         node.client() as client,
@@ -94,7 +94,7 @@ async def open_service() -> AsyncGenerator[Service, None]:
 
 
 @asynccontextmanager
-async def until_shutdown() -> AsyncGenerator[None, None]:
+async def until_shutdown() -> AsyncGenerator[None]:
     """Abandon the block on SIGTERM or Ctrl-C, for which uvicorn only sets a flag during startup."""
     server = getattr(signal.getsignal(signal.SIGTERM), "__self__", None)  # the handler's owner
     limit = asyncio.timeout(None)
@@ -116,7 +116,7 @@ async def until_shutdown() -> AsyncGenerator[None, None]:
 
 
 @asynccontextmanager
-async def lifespan(_: FastAPI) -> AsyncGenerator[dict[str, Service], None]:
+async def lifespan(_: FastAPI) -> AsyncGenerator[dict[str, Service]]:
     state: dict[str, Service] = {}
     try:
         async with AsyncExitStack() as stack:
@@ -134,7 +134,7 @@ async def current_service(request: Request) -> Service:
     return service
 
 
-CurrentService = Annotated[Service, Depends(current_service)]
+type CurrentService = Annotated[Service, Depends(current_service)]
 app = FastAPI(lifespan=lifespan)
 
 

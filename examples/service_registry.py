@@ -24,7 +24,7 @@ TTL = 10  # seconds for which a server that is lost stays listed
 
 
 @asynccontextmanager
-async def lifespan(_: Starlette) -> AsyncGenerator[dict[str, Cache], None]:
+async def lifespan(_: Starlette) -> AsyncGenerator[dict[str, Cache]]:
     async with (
         aio.open_client(URL) as client,
         client.presence(f"servers/{ADDRESS}", ADDRESS, ttl=TTL, wait=math.inf),

@@ -45,7 +45,7 @@ MESSAGE_CHARACTERS = 1000  # that are shown of a failure
 RECIPES_EVERY = 5  # seeds of the default simulation
 OPERATORS_EVERY = 10  # likewise
 PROCEDURES = OperatorScenario().procedures
-AnyScenario = Scenario | Bulk | RecipeScenario | OperatorScenario
+type AnyScenario = Scenario | Bulk | RecipeScenario | OperatorScenario
 
 
 def arguments() -> argparse.Namespace:

@@ -20,7 +20,7 @@ TIMEOUT_SECONDS = 60.0
 INTERVAL_SECONDS = 0.05
 
 # What a failure shows: a text, or a function that is called after the timeout.
-Description = str | Callable[[], object]
+type Description = str | Callable[[], object]
 
 
 class NotInTime(AssertionError):

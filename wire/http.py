@@ -210,8 +210,8 @@ _PLAIN = [
     (b"content-type", b"text/plain; charset=utf-8"),
     (b"x-content-type-options", b"nosniff"),
 ]
-HTTPHandler = Callable[[HTTPRequest], Awaitable[HTTPResponse]]
-BodyRefusal = Callable[[HTTPRequest, int], HTTPResponse | None]
+type HTTPHandler = Callable[[HTTPRequest], Awaitable[HTTPResponse]]
+type BodyRefusal = Callable[[HTTPRequest, int], HTTPResponse | None]
 """Answers a request whose body exceeds a limit in bytes; the request has no body then.
 
 None stands for a plain 413.

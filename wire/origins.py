@@ -23,7 +23,7 @@ KEY_PAGES = frozenset({KEY_LIST, "/debug/changes", "/debug/compacted"})
 
 _DEFAULT_PORTS = {"http": ":80", "ws": ":80", "https": ":443", "wss": ":443"}
 
-Fields = Sequence[tuple[bytes, bytes]]
+type Fields = Sequence[tuple[bytes, bytes]]
 
 
 class Origins:

@@ -17,7 +17,7 @@ STEP_PIECES = 32  # frames, or chunks of a body, decoded before other tasks run:
 LINGER_SECONDS = 0.5  # for the client to read the last message and close
 VERSION = b"13"
 
-Headers = tuple[tuple[bytes, bytes], ...]
+type Headers = tuple[tuple[bytes, bytes], ...]
 
 
 class WebSocket:
@@ -131,7 +131,7 @@ class WebSocket:
             self._connection.receive_data(bytes(data))
 
 
-WebSocketHandler = Callable[[WebSocket], Awaitable[None]]
+type WebSocketHandler = Callable[[WebSocket], Awaitable[None]]
 
 
 def asks_for_websocket(method: bytes, headers: Headers) -> bool:

@@ -17,7 +17,7 @@ from trioetcd.actors.auth.tokens import Principal
 from trioetcd.wire.pb import etcdserverpb
 from trioetcd.wire.pb.lenient_parser import parse
 
-Step = Callable[[bytes, Principal, int], bytes | None]
+type Step = Callable[[bytes, Principal, int], bytes | None]
 """(request, user, log index) -> the response without its header, or None if that is all of it.
 
 Raises EtcdError."""

@@ -28,7 +28,7 @@ MAX_QUOTAS = 10_000
 MAX_PREFIX_BYTES = 480  # with the name of its row it must fit into a key of the database
 COUNTED_KEYS = 1000  # keys or operations that one step examines: a few milliseconds
 
-Use = dict[bytes, tuple[int, int]]
+type Use = dict[bytes, tuple[int, int]]
 """Keys and bytes by prefix: a total, or the difference that a write makes."""
 
 _NOTHING = 0, 0

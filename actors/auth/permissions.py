@@ -12,7 +12,7 @@ from trioetcd.wire.pb import authpb
 
 OPEN_END = b"\0"  # range_end that stands for the end of the key space
 
-Bounds = tuple[bytes, bytes | None]
+type Bounds = tuple[bytes, bytes | None]
 """The first key, and the first key after the last one; None if the interval has no end."""
 
 

@@ -24,7 +24,7 @@ FINDER_BYTES = 16 << 10  # at the end of a row, in which `flipped_bit_finder` lo
 _MASK = (1 << 64) - 1
 _join = b"".join
 
-Sums = Mapping[str, int]
+type Sums = Mapping[str, int]
 """The checksum of each bucket."""
 
 
@@ -36,7 +36,7 @@ class Part(NamedTuple):
     size: int  # bytes
 
 
-Parts = Callable[[str, bytes | None], Iterable[Part]]
+type Parts = Callable[[str, bytes | None], Iterable[Part]]
 """Reads the rows of a bucket that come before a key (None: all rows), the last part first."""
 
 

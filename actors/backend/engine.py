@@ -124,7 +124,7 @@ class Engine(Protocol):
         """
         ...
 
-    def verify_copy(self) -> Generator[int, None, None]:
+    def verify_copy(self) -> Generator[int]:
         """Like `scrub`, for the compact copy.  After `swap`, `scrub` continues this pass."""
         ...
 
@@ -178,7 +178,7 @@ class Engine(Protocol):
 
     # Damage; see `checksums.py`.  These are called outside of a transaction.
 
-    def scrub(self) -> Generator[int, None, None]:
+    def scrub(self) -> Generator[int]:
         """Verify the next parts of the database, and yield their bytes; ends with the pass.
 
         Close the generator before the next transaction.  Another call continues the pass.
@@ -384,7 +384,7 @@ class MemoryEngine:
     def defragment(self) -> None:
         pass  # there are no unused pages
 
-    def verify_copy(self) -> Generator[int, None, None]:
+    def verify_copy(self) -> Generator[int]:
         self._checksums = Checksums(self._checksums.sums)
         return self.scrub()
 
@@ -410,7 +410,7 @@ class MemoryEngine:
     def next_copy(self, *, must: bool = False, quota: int = -1) -> CopyJob | None:
         return None  # snapshots have lists of their own
 
-    def scrub(self) -> Generator[int, None, None]:
+    def scrub(self) -> Generator[int]:
         with naming(self.name):
             yield from self._checksums.scrub(self._parts)
 

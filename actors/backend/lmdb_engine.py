@@ -340,7 +340,7 @@ class LMDBEngine:
         map_bytes = max(self._opened.map_bytes, self._map_bytes if self.damage else 0)
         return open_environment(path, map_bytes, sums, fsync=self._fsync)
 
-    def verify_copy(self) -> Generator[int, None, None]:
+    def verify_copy(self) -> Generator[int]:
         assert self._prepared is not None
         with naming(self._defragmented), mapped(self._prepared.file) as data:
             yield from self._prepared.checksums.scrub(DatabaseFile(data).parts)
@@ -402,7 +402,7 @@ class LMDBEngine:
 
     # -- Damage
 
-    def scrub(self) -> Generator[int, None, None]:
+    def scrub(self) -> Generator[int]:
         with naming(self._path), mapped(self._opened.file) as data:
             file = DatabaseFile(data)
             if file.transaction != max(self._recent_sums):

@@ -206,7 +206,7 @@ class Closeable(Protocol):
         ...
 
 
-Retire = Callable[[Closeable], None]
+type Retire = Callable[[Closeable], None]
 """Queues an object to be closed on the executor."""
 
 

@@ -33,7 +33,7 @@ from trioetcd.actors.backend.lmdb_format import (
 
 SAMPLED_PAGES = 1000  # from which the page size is inferred
 
-Read = Callable[[int, int], bytes]
+type Read = Callable[[int, int], bytes]
 """Returns a number of bytes from an offset on; fewer if they cannot be read."""
 
 

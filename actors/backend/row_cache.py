@@ -17,10 +17,10 @@ from trioetcd.wire.pb.varint import encode
 MAX_ROWS = 20_000  # more would take milliseconds to free
 MAX_BYTES = 16 << 20
 
-Entry = tuple[int, ...]
+type Entry = tuple[int, ...]
 """A revision as the key index has it: it needs neither encoding nor memory of its own."""
 
-Read = Callable[[Sequence[Entry], int], list[bytes]]
+type Read = Callable[[Sequence[Entry], int], list[bytes]]
 """Reads the first of these rows, up to about the given bytes, and at least one."""
 
 

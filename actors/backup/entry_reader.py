@@ -19,7 +19,7 @@ from trioetcd.actors.backup.records import (
 )
 from trioetcd.actors.raft.types import Entry
 
-Batch = tuple[File, Header, list[Entry]]
+type Batch = tuple[File, Header, list[Entry]]
 """Consecutive entries, with the file and the header of the record that they come from."""
 
 

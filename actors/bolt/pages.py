@@ -35,8 +35,8 @@ _CHECKSUM = struct.Struct("<Q")
 META_BYTES = HEADER.size + _META.size + _CHECKSUM.size
 ELEMENT_BYTES = 16  # of a leaf or a branch
 
-Row = tuple[bytes, bytes]
-Child = tuple[bytes, int]  # first key, page
+type Row = tuple[bytes, bytes]
+type Child = tuple[bytes, int]  # first key, page
 
 
 class Meta(NamedTuple):

@@ -42,13 +42,13 @@ FIRST_PAGE = 3  # the first page after the metas and the freelist
 LAYOUT_PAGES = 64  # laid out in one step: some thousand rows, or one that is larger
 MIN_CHILDREN = 2  # bbolt panics when it deletes a row below a branch that has only one child
 
-Leaf = tuple[bytes, int, list[Row] | None]
+type Leaf = tuple[bytes, int, list[Row] | None]
 """First key, size of the rows in the page, and the rows; None while the file is laid out."""
 
-Cutter = Callable[[Iterable[Row]], Iterator[Leaf]]
+type Cutter = Callable[[Iterable[Row]], Iterator[Leaf]]
 """Divides the rows of a tree into leaves, at least one."""
 
-Buckets = Callable[[], Iterable[tuple[bytes, Iterable[Row]]]]
+type Buckets = Callable[[], Iterable[tuple[bytes, Iterable[Row]]]]
 """Returns bucket names in order, each with its rows in order.  Every call must return the same."""
 
 
@@ -97,7 +97,7 @@ class BoltWriter:
         """Bytes of the file, known after `layout`."""
         return self._numbers.next * PAGE_BYTES
 
-    def layout(self) -> Generator[None, None, None]:
+    def layout(self) -> Generator[None]:
         """Compute where everything will be.  Pauses after LAYOUT_PAGES."""
         trees = _trees(self._buckets(), self._numbers, self._measure)
         steps = 0
@@ -228,7 +228,7 @@ class _OpenBranch:
 
 def _add_to_parent(
     levels: list[_OpenBranch], height: int, child: Child, numbers: _PageNumbers
-) -> Generator[Page, None, None]:
+) -> Generator[Page]:
     """Add a page to the branch above it, and yield the branches that become full.
 
     Invariant: a level that has yielded a page has two children or more, so no branch ends with one.

@@ -12,7 +12,7 @@ from trioetcd.actors.raft.types import ConfChange, ConfChangeType, Entry, EntryT
 from trioetcd.wire.errors import BadURL
 from trioetcd.wire.support.hints import hinted
 
-InitialCluster = Mapping[str, tuple[str, ...]]
+type InitialCluster = Mapping[str, tuple[str, ...]]
 """Peer URLs by member name."""
 
 

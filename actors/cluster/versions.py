@@ -20,7 +20,7 @@ import re
 from collections.abc import Collection, Iterable, Mapping
 from functools import lru_cache
 
-Version = tuple[int, int, int]
+type Version = tuple[int, int, int]
 
 LOWEST = "3.0.0"  # decided while the versions of some members are unknown
 _VERSION = re.compile(r"v?(\d+)\.(\d+)\.(\d+)(?:[-+].*)?")

@@ -15,14 +15,14 @@ Source: Erlang/OTP mailboxes and gen_server.
 import math
 from collections.abc import Awaitable, Callable, Sequence
 from dataclasses import dataclass, field
-from typing import Any, Protocol, Self, TypeAlias, cast
+from typing import Any, Protocol, Self, cast
 
 import outcome
 import trio
 
 from trioetcd.wire.support.invariant import invariant
 
-Continuation: TypeAlias = Callable[[], Awaitable[object]]
+type Continuation = Callable[[], Awaitable[object]]
 """The part of a step that has to wait, for a thread or for another actor."""
 
 

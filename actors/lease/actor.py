@@ -32,7 +32,7 @@ CLEARS_PER_ENTRY = 1000  # leases whose checkpoint one entry resets
 MAX_WAITING_RENEWALS = 10_000  # renewals that wait for the log; more are refused
 PAUSE_SECONDS = 0.1  # by which a step is late if the process has not run, as in a stalled sync
 
-Propose = Callable[[str, bytes, int], Awaitable[tuple[int, bytes]]]
+type Propose = Callable[[str, bytes, int], Awaitable[tuple[int, bytes]]]
 """Proposes a request ("lease_revoke", its bytes, the term), and waits until it is applied.
 
 Raises LeaderChanged if this member does not lead in the given term.  Under the next leader, where
@@ -49,7 +49,7 @@ class TimeLeft:
     keys: list[bytes]
 
 
-Result = TimeLeft | BaseException
+type Result = TimeLeft | BaseException
 RENEW, TIME_LEFT, KEYS = range(3)  # kinds of query; KEYS: the time left, and the keys in any order
 
 

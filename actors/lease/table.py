@@ -8,12 +8,12 @@ Source: etcd server/lease/lessor.go (Grant, Revoke, Checkpoint, Attach, Detach, 
 
 from collections.abc import Collection, Iterable, Iterator
 from dataclasses import dataclass, field
-from typing import Protocol, TypeAlias
+from typing import Protocol
 
 from trioetcd.wire.errors import LeaseExists, LeaseNotFound, LeaseTTLTooLarge
 from trioetcd.wire.pb import leasepb
 
-LeaseID: TypeAlias = int  # any int64 but 0
+type LeaseID = int  # any int64 but 0
 
 BUCKET = "lease"
 NO_LEASE: LeaseID = 0

@@ -58,7 +58,7 @@ def check_delete_range(request: etcdserverpb.DeleteRangeRequest) -> None:
         raise KeyNotProvided
 
 
-Interval = etcdserverpb.Compare | etcdserverpb.RangeRequest | etcdserverpb.DeleteRangeRequest
+type Interval = etcdserverpb.Compare | etcdserverpb.RangeRequest | etcdserverpb.DeleteRangeRequest
 """A part of a request that has a `range_end`."""
 
 
@@ -97,13 +97,13 @@ class TxnFacts:
             self.values += request.prev_kv
 
 
-_Writes = list[Operation]
+type _Writes = list[Operation]
 """The operations of a branch that are not ranges.
 
 Here the request of a nested transaction is the _Writes of those of its branches that have any.
 """
 
-_Count = Iterator[int]
+type _Count = Iterator[int]
 """Numbers the operations from 1.  After every SLICE_OPERATIONS there is a pause."""
 
 

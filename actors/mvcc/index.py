@@ -28,10 +28,10 @@ from trioetcd.actors.mvcc.revision_sizes import RevisionSizes
 from trioetcd.actors.mvcc.rows import sub_of
 from trioetcd.actors.mvcc.step_limits import DISTRIBUTED_ITEMS, Slices, merge_in_slices
 
-Record = tuple[int, int, int, int]
+type Record = tuple[int, int, int, int]
 """The newest revision of a key: main, seal, create revision, version.  Version 0 is a deletion."""
 
-KeyRevision = tuple[int, int, bool]
+type KeyRevision = tuple[int, int, bool]
 """One revision of a key: main, seal, and whether it is a deletion."""
 
 _PAST = struct.Struct("=qq")  # an older revision: main, and seal * 2, plus 1 for a deletion

@@ -10,7 +10,7 @@ from collections.abc import Iterator
 
 from trioetcd.actors.mvcc.rows import FIRST_REVISION
 
-Position = tuple[int, int]
+type Position = tuple[int, int]
 """The place of a row among all rows: main and sub."""
 
 _LARGE = 255  # in place of a size that a byte may not hold

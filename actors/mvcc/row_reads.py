@@ -30,7 +30,7 @@ from trioetcd.actors.mvcc.rows import (
 )
 from trioetcd.wire.support.crc import crc32c
 
-Entry = tuple[int, ...]
+type Entry = tuple[int, ...]
 """A put as the index has it: a tuple that begins with main and seal."""
 
 

@@ -67,7 +67,7 @@ from trioetcd.wire.pb.varint import encode, encode_length
 from trioetcd.wire.support.crc import crc32c
 from trioetcd.wire.support.log import Log
 
-Answer = tuple[int, bytes]
+type Answer = tuple[int, bytes]
 
 DELETED_KEYS = 500  # deleted in one step: a few milliseconds
 

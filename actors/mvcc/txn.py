@@ -78,7 +78,7 @@ _RANGE, _PUT, _DELETION, _TXN = b"\x0a", b"\x12", b"\x1a", b"\x22"
 SUCCEEDED = b"\x10\x01"  # TxnResponse: field 2, succeeded = true
 _ONE_DELETED = b"\x10\x01"  # DeleteRangeResponse: field 2, deleted = 1
 
-Path = tuple[bool, list[Operation]]
+type Path = tuple[bool, list[Operation]]
 """Whether the comparisons are true, and the operations of the branch that is taken.
 
 Here the request of a nested transaction is its own Path.

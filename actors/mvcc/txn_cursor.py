@@ -130,5 +130,5 @@ class TxnCursor:
         self._pieces, self.size = pieces, run.listed_keys
 
 
-Cursor = RangeCursor | TxnCursor
+type Cursor = RangeCursor | TxnCursor
 """A response that is read in slices."""

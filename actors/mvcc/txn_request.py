@@ -49,19 +49,19 @@ class _Converted[T]:
         return map(self._convert, self._field[:])
 
 
-Comparison = tuple[int, int, bytes, bytes, int | bytes]
+type Comparison = tuple[int, int, bytes, bytes, int | bytes]
 """The fields of a Compare: result, target, key, range_end, and what the target is compared with."""
 
-Operation = tuple[str | None, bytes, bytes, int, Any]
+type Operation = tuple[str | None, bytes, bytes, int, Any]
 """The field in RequestOp, the key, the value and the lease of a put, and the request.
 
 The request is None if it has only these fields.  Otherwise the value and the lease must be read
 from the request.  The request of a nested transaction is a Txn.
 """
 
-Branch = list[Operation] | _Converted[Operation]
+type Branch = list[Operation] | _Converted[Operation]
 
-Txn = tuple[list[Comparison] | _Converted[Comparison], Branch, Branch]
+type Txn = tuple[list[Comparison] | _Converted[Comparison], Branch, Branch]
 """The fields of a TxnRequest: compare, success, failure.
 
 Readers unpack it into names.  A NamedTuple would cost a Python call for each transaction.
@@ -107,7 +107,7 @@ _KINDS: dict[int, tuple[str, Any]] = {  # by the tag of the field in RequestOp
 # what a target is compared with.
 _GIVEN = (0x20, 0x28, 0x30, 0x3A, 0x40)
 
-_Parsed = dict[tuple[str, bytes], Any]
+type _Parsed = dict[tuple[str, bytes], Any]
 """A transaction's requests with options, by kind and bytes: both branches often have the same."""
 
 

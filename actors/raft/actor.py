@@ -34,7 +34,7 @@ from trioetcd.actors.raft.types import (
 INBOX_CALLS = 1024
 INBOX_PACKETS = 4096
 
-Duty = Callable[[int], Awaitable[None]]
+type Duty = Callable[[int], Awaitable[None]]
 """A task that runs only on the leader and is cancelled when it steps down; gets the term."""
 
 

@@ -10,14 +10,14 @@ from collections.abc import Iterable, Sequence
 from dataclasses import dataclass
 from enum import IntEnum
 from operator import itemgetter
-from typing import NamedTuple, Protocol, TypeAlias
+from typing import NamedTuple, Protocol
 
 from google.protobuf.message import DecodeError
 
 from trioetcd.wire.errors import EtcdError
 from trioetcd.wire.pb import raftpb
 
-NodeID: TypeAlias = int
+type NodeID = int
 
 NO_NODE: NodeID = 0  # no leader, no vote
 
@@ -331,8 +331,8 @@ class ConfChange:
         return cls(ConfChangeType(message.Type), message.NodeID, message.Context, message.ID)
 
 
-AnyConfChange: TypeAlias = ConfChange | ConfChangeV2
-AppliedConfChanges: TypeAlias = tuple[tuple[int, AnyConfChange], ...]
+type AnyConfChange = ConfChange | ConfChangeV2
+type AppliedConfChanges = tuple[tuple[int, AnyConfChange], ...]
 """Changes that took effect, each with its log index."""
 
 
@@ -356,9 +356,9 @@ def _parse(
         raise ConfChangeMalformed(str(error)) from error
 
 
-Result: TypeAlias = tuple[int, bytes] | EtcdError
+type Result = tuple[int, bytes] | EtcdError
 """Result of an applied entry: the store's revision and the response's body, or the error."""
-Results: TypeAlias = list[Result]
+type Results = list[Result]
 
 
 class ReplySlot[T_contra](Protocol):

@@ -144,7 +144,7 @@ def read_metadata(disk: Disk, directory: str) -> bytes | None:
 
 def _readable[T](
     disk: Disk, directory: str, wanted: Kind, parse: Callable[[bytes], T]
-) -> Generator[T, None, None]:
+) -> Generator[T]:
     """Yield the records of one kind, from each segment up to its damage, newest first."""
     for segment in reversed(segments(disk.list(directory))):
         with suppress(LogCorrupt), _scan(disk, f"{directory}/{segment.name}", None, True) as scan:

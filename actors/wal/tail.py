@@ -25,7 +25,7 @@ SLICE_BYTES = 256 << 10  # of records that are parsed in one step: some millisec
 
 def committed_entries(
     disk: Disk, directory: str, first: int, last: int, last_term: int
-) -> Generator[list[Entry], None, None]:
+) -> Generator[list[Entry]]:
     """Yield the entries from index `first` through the applied entry (`last`, `last_term`).
 
     Each list takes one step, and may be empty.  Entries that the log does not have are left out:

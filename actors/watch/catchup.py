@@ -40,7 +40,7 @@ RESPONSE_BYTES = 1 << 20  # of events; only a single revision may have more. Cli
 
 # Sends events to watchers, with the revision for the header; returns the watchers whose sink is
 # full.
-Send = Callable[[Collection[Watcher], list[bytes], int], list[Watcher]]
+type Send = Callable[[Collection[Watcher], list[bytes], int], list[Watcher]]
 
 
 class EventSource(Protocol):

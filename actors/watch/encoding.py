@@ -13,7 +13,7 @@ from collections.abc import Callable, Sequence
 from trioetcd.wire.errors import EtcdError, PermissionDenied, Status
 from trioetcd.wire.pb.varint import encode, encode_length, encode_signed
 
-Header = Callable[[int], bytes]  # revision -> field 1 of a response, `header`
+type Header = Callable[[int], bytes]  # revision -> field 1 of a response, `header`
 
 NO_ID = -1  # watch id of responses that belong to no watch, or to all watches of a stream
 

@@ -64,14 +64,16 @@ class FromArrival(NamedTuple):
     revision: int
 
 
-Request = (
+type Request = (
     FromArrival
     | etcdserverpb.WatchCreateRequest
     | etcdserverpb.WatchCancelRequest
     | etcdserverpb.WatchProgressRequest
     | str  # the reason why a watch must not be created
 )
-_Bodies = dict[tuple[int, float], list[list[bytes]]]  # arguments of `cut` -> each fragment's pieces
+type _Bodies = dict[
+    tuple[int, float], list[list[bytes]]
+]  # arguments of `cut` -> each fragment's pieces
 
 
 class WatchableStore(EventSource, Protocol):

@@ -14,7 +14,7 @@ from trioetcd.actors.watch.encoding import encode_event
 from trioetcd.actors.watch.intervals import IntervalTree
 from trioetcd.actors.watch.watcher import NO_DELETIONS, NO_PUTS, WITH_PREVIOUS, Watcher
 
-Previous = Callable[[bytes, int], bytes | None]  # (key, revision) -> the KeyValue before it
+type Previous = Callable[[bytes, int], bytes | None]  # (key, revision) -> the KeyValue before it
 
 # Shared by the interests that have no events, and never changed.  Two lists for each idle watch
 # would be a quarter of its objects, which the garbage collector has to examine.
@@ -53,7 +53,7 @@ class Interest:
         self.events = self.revisions = _NOTHING
 
 
-_Interests = dict[int, Interest]  # options -> interest, for one key or range
+type _Interests = dict[int, Interest]  # options -> interest, for one key or range
 
 
 class Interests:

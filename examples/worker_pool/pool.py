@@ -22,7 +22,7 @@ PLAN, JOBS, RESULTS, CONFIG = "pool/plan/", "pool/jobs", "pool/results/", "pool/
 LEADER, WORKERS = "pool/leader", f"{CONFIG}workers"
 TTL = 10  # seconds after which the items and the leadership of a killed process go to another
 
-Work = Callable[[str, Cache], Awaitable[str]]  # (item, settings) -> result
+type Work = Callable[[str, Cache], Awaitable[str]]  # (item, settings) -> result
 
 
 async def run_pool(client: Client, name: str, work: Work) -> None:

@@ -236,7 +236,7 @@ def failed_calls(server: Server) -> float:
 
 # -- Measuring
 
-Figures = tuple[float, tuple[float, float]]  # the rate per second, and `Cost.per_call`
+type Figures = tuple[float, tuple[float, float]]  # the rate per second, and `Cost.per_call`
 
 
 def measure(server: Server, row: Row, options: argparse.Namespace) -> None:

@@ -26,7 +26,7 @@ Each flag also has a variable, such as ETCD_DATA_DIR for --data-dir. To turn a s
 --pre-vote=false. With --config-file, the settings come from a YAML or JSON file instead of flags
 and variables. Write durations with their unit, such as 10s."""
 
-Page = tuple[str, str]  # the words after `trioetcd`, and their help
+type Page = tuple[str, str]  # the words after `trioetcd`, and their help
 
 
 def help_file() -> str:

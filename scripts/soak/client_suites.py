@@ -40,7 +40,7 @@ NPM_VERSION = "v1.1.2"
 
 FETCHED = ".fetched"  # in a suite's directory once all of it is there
 
-Results = dict[str, str]  # of each test: passed, failed or skipped
+type Results = dict[str, str]  # of each test: passed, failed or skipped
 
 
 class Suite(NamedTuple):

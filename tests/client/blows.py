@@ -11,7 +11,7 @@ from tests.interop.processes import Server
 from tests.system.cluster import Cluster
 from tests.system.proxy import CUT, LOST
 
-Blow = Callable[[Random], Awaitable[None]]
+type Blow = Callable[[Random], Awaitable[None]]
 STOPPED_SECONDS = 0.5, 3.0
 APART_SECONDS = 1.0, 8.0
 

@@ -9,7 +9,7 @@ from trioetcd.client.transport.channels import Connection, ServerChannel
 from trioetcd.wire.http2.headers import Headers
 
 # Receives the real connection, and the arguments of its `call`.
-Interceptor = Callable[[Connection, str, bytes, Headers], Awaitable[bytes]]
+type Interceptor = Callable[[Connection, str, bytes, Headers], Awaitable[bytes]]
 
 
 def intercept(client: Client, interceptor: Interceptor) -> None:

@@ -37,7 +37,7 @@ IMPATIENT = ChannelOptions(
 )
 FLAGS = ["--grpc-keepalive-min-time=100ms"]  # of the server: it must bear such a client
 
-Told = tuple[int, bytes, bytes]  # revision, key, value
+type Told = tuple[int, bytes, bytes]  # revision, key, value
 
 
 @dataclass

@@ -13,7 +13,7 @@ from trioetcd.wire.pb.pool import is_repeated
 SEPARATOR = b"\xf5|\xf5"
 OPEN, CLOSE = b"\xf5(", b"\xf5)"
 
-Check = Callable[[bytes], None]
+type Check = Callable[[bytes], None]
 
 
 class Choice:

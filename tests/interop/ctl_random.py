@@ -26,7 +26,7 @@ READ = {
 WRITE = {"prev-kv": SWITCH, "ignore-lease": SWITCH, "lease": ("0", "LEASE")}
 DELETE = {"prefix": SWITCH, "from-key": SWITCH, "prev-kv": SWITCH}
 WATCH = {"prefix": SWITCH, "prev-kv": SWITCH, "progress-notify": SWITCH}
-Flags = dict[str, Sequence[str]]
+type Flags = dict[str, Sequence[str]]
 
 
 def random_lines(seed: int, count: int) -> Iterator[Typed]:

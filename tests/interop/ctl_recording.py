@@ -79,7 +79,7 @@ LINES = (
     ),
     *("defrag", "snapshot save", "del a b", "get a --min-mod-rev=3 --max-mod-rev=2"),
 )
-Run = Callable[[list[str]], tuple[int, bytes, bytes]]
+type Run = Callable[[list[str]], tuple[int, bytes, bytes]]
 
 
 class _Handler(grpc.GenericRpcHandler):

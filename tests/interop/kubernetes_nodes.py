@@ -17,7 +17,7 @@ CAPACITY = {"cpu": "1", "memory": "4Gi", "pods": "110"}
 READY = {"type": "Ready", "status": "True"}
 
 # Sends a request with a path, a body and a method to the API server, and returns the response.
-Request = Callable[[str, dict[str, Any] | None, str], bytes]
+type Request = Callable[[str, dict[str, Any] | None, str], bytes]
 
 
 def run_nodes(request: Request, names: Sequence[str], stopped: threading.Event) -> None:

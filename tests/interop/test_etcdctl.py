@@ -139,7 +139,7 @@ def stranger(terminal: Terminal) -> list[Printed]:
 
 FIRST_LIFE = (members, keys, ranges, watches, compactions, leases, expiry, stranger)
 SECOND_LIFE = (members, keys, leases, expiry, locks)  # after kill -9 and a restart
-Transcript = dict[str, list[Printed]]
+type Transcript = dict[str, list[Printed]]
 
 
 def transcript(kind: str, home: Path) -> Transcript:

@@ -23,7 +23,7 @@ PATIENCE = 30.0  # seconds, until the cluster agrees to what it will agree to
 LOOK_SECONDS = 0.2  # between two looks
 TIMES = re.compile(r"(?<=took)([ =\":]*)[\d.]+m?s|\b(ID|member|cluster) +[0-9a-f]{12,16}")
 
-Line = tuple[str, int, list[str], str]
+type Line = tuple[str, int, list[str], str]
 
 
 class Scene:

@@ -19,7 +19,7 @@ from tests.managers.scenarios import SCENARIOS, schemes_of
 from tests.managers.simulated import simulate
 from trioetcd.testing.trace import Trace
 
-Case = tuple[str, str]  # the name of a scenario, and the scheme of its peer URLs
+type Case = tuple[str, str]  # the name of a scenario, and the scheme of its peer URLs
 
 
 def arguments() -> argparse.Namespace:

@@ -11,7 +11,7 @@ from contextlib import AbstractAsyncContextManager
 
 from tests.sim.workloads.rpc import Connection
 
-Flags = Mapping[str, str]
+type Flags = Mapping[str, str]
 
 
 class Machine(ABC):

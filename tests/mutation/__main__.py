@@ -23,7 +23,7 @@ from tests.mutation.runner import FORK, Runner
 from tests.mutation.state import STATE, Results, cache_path, save
 
 OUTCOMES = "caught", "equivalent", "survived", "untried"
-Selection = dict[Area, dict[str, Mutant]]
+type Selection = dict[Area, dict[str, Mutant]]
 
 
 def arguments() -> argparse.Namespace:

@@ -14,7 +14,7 @@ REDUNDANT_OPERATORS = {"string.lower", "string.upper", "match"}
 DIAGNOSTIC_CALLS = {"invariant", "debug", "info", "warning", "error", "exception"}
 STATEMENTS = cst.BaseSmallStatement | cst.BaseCompoundStatement | cst.MatchCase | cst.ExceptHandler
 
-Change = tuple[str, cst.CSTNode]  # an operator's name, and the node that it makes
+type Change = tuple[str, cst.CSTNode]  # an operator's name, and the node that it makes
 
 
 def mutants_of(path: str, source: str) -> Iterator[Mutant]:

@@ -19,7 +19,7 @@ from tests.promises.history import LAST_RELEASE, unpack
 # By name: the parameters of a function, the flags of a command, or None.  A parameter is written
 # as `a`, `*b` or `**c`, with `=` after it if it has a default, and `only ` before it if it can only
 # be passed by its name.
-Interface = dict[str, list[str] | None]
+type Interface = dict[str, list[str] | None]
 
 RECORD = Path(__file__).with_name("interface.json")
 # What the last release's manual shows and today's code lacks, and the words with which

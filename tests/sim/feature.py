@@ -10,7 +10,7 @@ from tests.sim.cluster import Cluster
 from trioetcd.server.config.node_settings import NodeSettings
 from trioetcd.testing.trace import TraceLog
 
-Settings = list[NodeSettings]
+type Settings = list[NodeSettings]
 
 
 class Feature:

@@ -36,7 +36,7 @@ from trioetcd.wire.errors import (
 pytestmark = pytest.mark.slow
 
 PASSWORD = "s3cret"
-Starting = dict[str, Components]
+type Starting = dict[str, Components]
 
 
 class AnonymousCall(Violation):

@@ -35,7 +35,7 @@ ADD, REMOVE, PROMOTE, LIST = (
     f"/etcdserverpb.Cluster/Member{name}" for name in ("Add", "Remove", "Promote", "List")
 )
 
-Case = Callable[[Cluster, Load, random.Random], Awaitable[str]]
+type Case = Callable[[Cluster, Load, random.Random], Awaitable[str]]
 
 
 async def pick(cluster: Cluster, who: str) -> list[Member]:
@@ -339,7 +339,7 @@ async def big_snapshot(cluster: Cluster, load: Load, rng: random.Random) -> str:
 
 # -- One fault after another.  Each lasts for a number of operations, however busy the machine is.
 
-Fault = Callable[[Cluster, Load], Awaitable[None]]
+type Fault = Callable[[Cluster, Load], Awaitable[None]]
 
 
 async def kill_the_leader(cluster: Cluster, load: Load) -> None:

@@ -5,7 +5,7 @@ from wsproto.connection import Connection, ConnectionType
 from wsproto.events import BytesMessage, CloseConnection, Event, Message, Ping, Pong, TextMessage
 
 KEY = b"dGhlIHNhbXBsZSBub25jZQ=="  # of RFC 6455 §1.3
-Heard = tuple[str, object]
+type Heard = tuple[str, object]
 ENDED: Heard = ("ended", None)
 
 

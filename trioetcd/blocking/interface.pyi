@@ -23,8 +23,8 @@ from trioetcd.client.recipes.schedule.scheduled_job import ScheduledJob
 from trioetcd.client.recipes.stm import Isolation
 from trioetcd.client.transport.endpoints import Kind, Retry
 from trioetcd.client.transport.tracing import Tracing
-from trioetcd.client.txn import Deleted, Order, Put, Txn
-from trioetcd.client.values import KeyValue, Listing
+from trioetcd.client.txn import AnyCondition, Deleted, Operation, Order, Put, Txn
+from trioetcd.client.values import AnyLease, Data, KeyValue, Listing, Value
 from trioetcd.client.watch import Batch
 from trioetcd.errors import EtcdError
 from trioetcd.wire.pb import etcdserverpb

@@ -10,7 +10,7 @@ from trioetcd.cli.pflag import HELP, BadFlags, Flag, Flags, Parsed, detached_val
 from trioetcd.wire.support.hints import hinted
 from trioetcd.wire.version import RELEASE
 
-Release = tuple[int, int]  # of trioetcd, such as (0, 7)
+type Release = tuple[int, int]  # of trioetcd, such as (0, 7)
 ETCD: Release = (0, 0)  # for the commands of etcd's own program
 
 

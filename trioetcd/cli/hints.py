@@ -9,7 +9,7 @@ from importlib import import_module
 
 from trioetcd.cli import ETCD_NAMES
 
-Path = tuple[str, ...]  # the words after `trioetcd`, such as ("ctl", "member", "add")
+type Path = tuple[str, ...]  # the words after `trioetcd`, such as ("ctl", "member", "add")
 QUESTION = "Did you mean this?"
 MAX_HINTS = 6
 PLAIN_COMMANDS = ("serve", "gateway", "grpc-proxy", "ctl", "util", "manual", "version", "help")

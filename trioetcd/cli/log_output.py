@@ -38,7 +38,7 @@ LEVELS = {
 SAMPLED = 100  # lines with one message in a second; after them every 100th is written, as zap does
 _COLOURS = {"debug": "35", "info": "34", "warn": "33", "error": "31", "fatal": "31"}
 
-ReportDeleted = Callable[[list[Path]], None]  # may be called on any thread
+type ReportDeleted = Callable[[list[Path]], None]  # may be called on any thread
 
 
 class BadOutput(Exception):

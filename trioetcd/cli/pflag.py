@@ -36,7 +36,7 @@ class HelpAsked(Exception):
     """The arguments contain -h or --help."""
 
 
-Value = str | bool | int | float | tuple[str, ...]
+type Value = str | bool | int | float | tuple[str, ...]
 _NUMBERS = {"": parse_decimal, "int": parse_int, "uint": parse_uint}
 _SYNTAX_HINTS = {  # by a flag's type
     "": "give true or false",
@@ -115,7 +115,7 @@ class Flag:
         return value_hints.whole_seconds(text) if self.is_ttl else _SYNTAX_HINTS.get(self.type, "")
 
 
-Flags = Mapping[str, Flag]
+type Flags = Mapping[str, Flag]
 
 
 @dataclass(frozen=True)
@@ -199,7 +199,7 @@ def _value(name: str, flag: Flag, text: str) -> Value:
         ) from error
 
 
-Named = Iterator[tuple[str, str]]  # names of flags with the texts of their values
+type Named = Iterator[tuple[str, str]]  # names of flags with the texts of their values
 
 
 def _long(flags: Flags, word: str, rest: list[str]) -> Named:

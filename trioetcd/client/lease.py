@@ -52,7 +52,7 @@ USAGE = Usage.of_call(
     "client.lease(…)", "lease", "For a key that expires, use `put(…, ttl=…)` or `grant_lease`"
 )
 
-_Renew = Callable[[int], Awaitable[int]]  # a lease's id -> its TTL
+type _Renew = Callable[[int], Awaitable[int]]  # a lease's id -> its TTL
 
 
 class TimeToLive(NamedTuple):

@@ -16,7 +16,7 @@ from collections.abc import Awaitable, Iterable, Mapping, Sequence
 from dataclasses import dataclass
 from datetime import timedelta
 from itertools import chain
-from typing import Literal, NamedTuple, TypeAlias, get_args
+from typing import Literal, NamedTuple, get_args
 
 from trioetcd.client.values import (
     ALL,
@@ -34,8 +34,8 @@ from trioetcd.client.values import (
 )
 from trioetcd.wire.pb import etcdserverpb
 
-Operation: TypeAlias = "etcdserverpb.RequestOp | Decision | ExpiringPut"
-AnyCondition: TypeAlias = "Condition | Combination"
+type Operation = etcdserverpb.RequestOp | Decision | ExpiringPut
+type AnyCondition = Condition | Combination
 Order = Literal["key", "version", "create", "mod", "value"]
 ORDERS = get_args(Order)
 MAX_BRANCHES = 1024  # leaves of a decision tree; their number multiplies with each `any_of`

@@ -4,13 +4,13 @@ from collections.abc import Iterator
 from dataclasses import dataclass
 from datetime import timedelta
 from math import inf
-from typing import NamedTuple, Protocol, SupportsIndex, TypeAlias, overload
+from typing import NamedTuple, Protocol, SupportsIndex, overload
 
 from trioetcd.wire.pb import mvccpb
 from trioetcd.wire.support.unentered import Unentered
 
-Data: TypeAlias = bytes | str
-Value: TypeAlias = bytes | str | int | float  # numbers are written as text: 7 as "7"
+type Data = bytes | str
+type Value = bytes | str | int | float  # numbers are written as text: 7 as "7"
 ALL = b"\0"  # as a range's end: no end
 
 
@@ -21,7 +21,7 @@ class HasLeaseID(Protocol):
     def id(self) -> int: ...
 
 
-AnyLease: TypeAlias = int | HasLeaseID  # a lease or its id
+type AnyLease = int | HasLeaseID  # a lease or its id
 
 
 class KeyValue(NamedTuple):

@@ -31,9 +31,9 @@ from trioetcd.wire.pb import etcdserverpb as pb
 HEALTH_SECONDS = 1.0  # for the read of a health check; etcd's value
 _RANGE = "/etcdserverpb.KV/Range"
 
-MemberMetrics = Callable[[Address], Awaitable[HTTPResponse]]
+type MemberMetrics = Callable[[Address], Awaitable[HTTPResponse]]
 """Fetches a member's /metrics, or returns the reason why it cannot."""
-MemberPage = Callable[[Address, str, Headers], Awaitable[HTTPResponse]]
+type MemberPage = Callable[[Address, str, Headers], Awaitable[HTTPResponse]]
 """The same for any path with its query, and with header fields."""
 
 

@@ -33,7 +33,7 @@ _NOT_ASYNC = (
 )
 _ASYNCIO_IN_TRIO = ("no running event loop", "unrecognized yield message")  # parts of the errors
 
-Hosts = str | Collection[str]
+type Hosts = str | Collection[str]
 
 
 class SimulatedCluster:

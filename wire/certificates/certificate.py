@@ -34,7 +34,7 @@ _KEY_ID = 0x80  # a tag in an AuthorityKeyIdentifier
 _COMMON_NAME = "2.5.4.3"
 _ATTRIBUTES = {"2.5.4.3": "CN", "2.5.4.6": "C", "2.5.4.10": "O", "2.5.4.11": "OU"}
 
-IPNetwork = ipaddress.IPv4Network | ipaddress.IPv6Network
+type IPNetwork = ipaddress.IPv4Network | ipaddress.IPv6Network
 
 
 class Certificate:

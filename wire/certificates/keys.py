@@ -15,7 +15,7 @@ from trioetcd.wire.certificates import asn1
 from trioetcd.wire.certificates.asn1 import Malformed
 from trioetcd.wire.certificates.pem import pem_blocks
 
-PublicKey = rsa.RSAPublicKey | ec.EllipticCurvePublicKey | ed25519.Ed25519PublicKey
+type PublicKey = rsa.RSAPublicKey | ec.EllipticCurvePublicKey | ed25519.Ed25519PublicKey
 PrivateKey = (
     rsa.RSAPrivateKey
     | ec.EllipticCurvePrivateKey

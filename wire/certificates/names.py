@@ -7,7 +7,7 @@ import ipaddress
 import re
 from typing import NamedTuple
 
-IPAddress = ipaddress.IPv4Address | ipaddress.IPv6Address
+type IPAddress = ipaddress.IPv4Address | ipaddress.IPv6Address
 
 _HOST_NAME = re.compile(r"\w[\w-]*(\.\w[\w-]*)*", re.ASCII)
 _DOMAIN = re.compile(r"([!-\-/-~]+(\.[!-\-/-~]+)*)?")

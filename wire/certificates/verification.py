@@ -27,7 +27,7 @@ EXPIRED = "x509: certificate has expired or is not yet valid"
 WRONG_USAGE = "x509: certificate specifies an incompatible key usage"
 _ANY_USAGE = "2.5.29.37.0"
 
-Chain = list[Certificate]  # the leaf first; each certificate is signed by the next
+type Chain = list[Certificate]  # the leaf first; each certificate is signed by the next
 
 
 class CertificateRejected(Exception):

@@ -10,7 +10,7 @@ from urllib.parse import unquote_to_bytes
 
 from trioetcd.wire.errors import Refused, Status
 
-Metadata = dict[str, tuple[bytes, ...]]
+type Metadata = dict[str, tuple[bytes, ...]]
 """Values by lower-case name, in the order they came; those of `-bin` names are decoded."""
 
 MONITOR_AGENT = "trioetcd-monitor"  # the user agent of `doctor`, `top` and the web page

@@ -18,7 +18,7 @@ from trioetcd.wire.tls.stream import TLSStream
 READ_BYTES = 256 * 1024
 MAX_HEAD_BYTES = 16 * 1024  # of a response
 
-Headers = Sequence[tuple[bytes, bytes]]
+type Headers = Sequence[tuple[bytes, bytes]]
 
 
 @dataclass(frozen=True)

@@ -21,7 +21,7 @@ JOINED_BYTES = 64 * 1024  # of a body, that are copied to be sent together with 
 CLOSE = (b"Connection", b"close")
 
 _WITHOUT_BODY = (204, 304)  # statuses, RFC 9112 §6.3
-_Headers = tuple[tuple[bytes, bytes], ...]
+type _Headers = tuple[tuple[bytes, bytes], ...]
 
 
 class ResponseWriter:

@@ -45,7 +45,7 @@ HALF_CLOSED_SECONDS = 0.1  # for the response, after the client has closed its h
 LINGER_SECONDS = 0.5  # for the client to read the last response and close; Go's value
 UPLOAD_PAUSE_SECONDS = 5.0  # after which a refused client counts as having stopped sending
 
-Turn = Callable[[], Awaitable[None]]
+type Turn = Callable[[], Awaitable[None]]
 
 # Raised when the client has disconnected, or does not read its response.
 _GONE = (trio.BrokenResourceError, trio.ClosedResourceError, trio.TooSlowError)

@@ -38,9 +38,9 @@ _ALTSVC, _UNKNOWN = 0xA, b"\xff"  # frame types; we ignore both, RFC 7838 §4
 _OPEN, _HALF_CLOSED = StreamState.OPEN, StreamState.HALF_CLOSED_REMOTE
 _SETTINGS = frozenset(SettingCodes)
 _ENDED_HERE, _CLOSED = StreamState.HALF_CLOSED_LOCAL, StreamState.CLOSED
-_Result = tuple[list[Any], list[Event]]  # frames to send, and events
+type _Result = tuple[list[Any], list[Event]]  # frames to send, and events
 
-Decode = Callable[[bytes], Headers]
+type Decode = Callable[[bytes], Headers]
 """Decodes a header block, and returns the fields that h2 is to see."""
 
 

@@ -31,7 +31,7 @@ from trioetcd.wire.http2.hpack_tables import (
     expand_short,
 )
 
-Headers = tuple[tuple[bytes, bytes], ...]
+type Headers = tuple[tuple[bytes, bytes], ...]
 
 MAX_LIST_BYTES = 64 * 1024  # SETTINGS_MAX_HEADER_LIST_SIZE; as much as over HTTP/1.1
 CACHED_BLOCKS = 64  # a client that sends more different ones gains little
@@ -49,7 +49,7 @@ _DYNAMIC = len(STATIC) + 1  # the first index of the dynamic table
 _ONE_BYTE = bytes(range(0x81, 0xFF))  # each is a whole indexed field
 _POSITIONS = bytes.maketrans(_ONE_BYTE, bytes(range(len(_ONE_BYTE))))  # in `FieldTable.fields`
 
-_Unread = tuple[bytes | int, int]  # a name, or its offset in the block; the value's offset
+type _Unread = tuple[bytes | int, int]  # a name, or its offset in the block; the value's offset
 
 
 class BadBlock(Exception):

@@ -10,7 +10,7 @@ from functools import lru_cache
 from hpack.huffman_table import decode_huffman
 from hpack.table import HeaderTable
 
-Field = tuple[bytes, bytes]
+type Field = tuple[bytes, bytes]
 
 FIELD_BYTES = 32  # that a field counts in addition to name and value, RFC 7541 §4.1
 SHORT_BYTES = 64  # of a Huffman string whose result is cached

@@ -15,7 +15,7 @@ from h2.connection import H2Connection
 
 from trioetcd.wire.http2.frames import HEADER, MAX_FRAME_BYTES
 
-Piece = bytes | memoryview
+type Piece = bytes | memoryview
 _pack_header = HEADER.pack
 
 

@@ -29,17 +29,17 @@ LINGER_BYTES = 1 << 20  # that the peer may still send
 READ_BYTES = 65536
 SAMPLE_SECONDS = 0.5  # at least, between two samples of an `UploadMeter`; more than a round trip
 
-SendNow = Callable[[bytes], int]
+type SendNow = Callable[[bytes], int]
 """Sends a prefix of the bytes without waiting, and returns its length, which may always be 0.
 
 Call it only while no task is in `send_all`.  After a partial send, the remainder must be the next
 bytes that are sent.  An error counts as 0 bytes sent: the `send_all` that follows raises it.
 """
 
-Receive = Callable[[int], Awaitable[bytes | bytearray]]
+type Receive = Callable[[int], Awaitable[bytes | bytearray]]
 """Like `receive_some` of a stream."""
 
-WaitReadable = Callable[[int], Awaitable[None]]
+type WaitReadable = Callable[[int], Awaitable[None]]
 """Like `trio.lowlevel.wait_readable`, for a file descriptor."""
 
 

@@ -368,7 +368,7 @@ class _Waiter:
         return trio.lowlevel.Abort.SUCCEEDED
 
 
-Reader = Subscription | _Waiter
+type Reader = Subscription | _Waiter
 
 # -- Pollers
 

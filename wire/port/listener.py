@@ -36,7 +36,7 @@ DRAIN_SECONDS = 5.0  # for open calls when the port stops
 LAST_DESCRIPTORS = 50  # the highest file descriptors, which are kept for files
 RESERVED_DESCRIPTORS = 150  # that one port leaves free, so that files can be opened; etcd's value
 
-ServeStream = Callable[[trio.abc.Stream, Peer, bytes, ConnectionLifecycle], Awaitable[None]]
+type ServeStream = Callable[[trio.abc.Stream, Peer, bytes, ConnectionLifecycle], Awaitable[None]]
 """Serves one connection, given its stream, peer, bytes read already, and the port's lifecycle."""
 
 

@@ -14,7 +14,7 @@ import trio
 CALLS_IN_PASS = 64  # of the event loop; the timers of thousands of connections may expire together
 SPARE_ENTRIES = 256  # outdated ones that the heap may have in addition to one for each timer
 
-Callback = Callable[[], object]
+type Callback = Callable[[], object]
 
 
 class Timers:

@@ -23,7 +23,7 @@ from trioetcd.wire.support.portability import os_files
 PRIVATE = 0o600
 SYNC_PART_BYTES = 1 << 20  # of a large file; other syncs wait for one part, not for the whole file
 _GROUP = 0o070
-StrPath = str | os.PathLike[str]
+type StrPath = str | os.PathLike[str]
 
 
 # -- Open files

@@ -13,17 +13,16 @@ NO_TEXTS: Any = ()  # the default of `Texts`
 if TYPE_CHECKING:
     from collections.abc import Mapping
     from os import PathLike
-    from typing import TypeAlias
 
     class Converted[Given, Stored]:
         def __get__(self, settings: object, owner: type | None = None) -> Stored: ...
 
         def __set__(self, settings: object, value: Given) -> None: ...
 
-    _Texts: TypeAlias = tuple[str, ...] | list[str]  # `Sequence[str]` would admit a single string
-    Texts: TypeAlias = Converted[_Texts, tuple[str, ...]]
-    TextsByName: TypeAlias = Converted[Mapping[str, _Texts], dict[str, tuple[str, ...]]]
-    FileName: TypeAlias = Converted[str | PathLike[str], str]
+    type _Texts = tuple[str, ...] | list[str]  # `Sequence[str]` would admit a single string
+    type Texts = Converted[_Texts, tuple[str, ...]]
+    type TextsByName = Converted[Mapping[str, _Texts], dict[str, tuple[str, ...]]]
+    type FileName = Converted[str | PathLike[str], str]
 else:
     Texts, TextsByName, FileName = tuple[str, ...], dict[str, tuple[str, ...]], str
 

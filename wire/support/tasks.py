@@ -84,7 +84,7 @@ async def _hold(scope: trio.CancelScope, opened: trio.MemorySendChannel[trio.Nur
 # the Cancelled of several tasks.
 
 
-Kinds = type[BaseException] | tuple[type[BaseException], ...]
+type Kinds = type[BaseException] | tuple[type[BaseException], ...]
 
 
 def split(

@@ -21,7 +21,7 @@ from trioetcd.wire.tls.errors import PeerRefused, TLSFailure, go_message
 from trioetcd.wire.tls.records import buffers_of, clear_errors
 from trioetcd.wire.tls.settings import RECORD_BYTES
 
-PeerVerifier = Callable[[list[bytes]], OwnerNames]
+type PeerVerifier = Callable[[list[bytes]], OwnerNames]
 """Validates the certificates that the peer has sent, in DER, its own first.  Raises PeerRefused."""
 
 

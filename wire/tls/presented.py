@@ -9,7 +9,7 @@ from typing import NamedTuple
 MAX_NAME_CHARACTERS = 128
 MAX_NAME_BYTES = 2048  # of a stranger's subject and issuer; parsing longer ones takes too much time
 
-Chain = tuple[bytes, ...]  # the certificates that a client has sent, in DER, its own first
+type Chain = tuple[bytes, ...]  # the certificates that a client has sent, in DER, its own first
 
 
 class Presented(NamedTuple):

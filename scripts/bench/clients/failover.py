@@ -36,7 +36,7 @@ from trioetcd.wire.support.tasks import background_tasks
 
 FAULTS = "kill", "freeze", "partition", "hung-disk"
 CALLS_PER_SECOND = 20
-Call = Callable[[], Awaitable[object]]
+type Call = Callable[[], Awaitable[object]]
 
 
 def main() -> None:

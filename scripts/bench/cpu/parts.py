@@ -45,7 +45,7 @@ WORKERS = ["workers:1", "workers:10"]  # of bench/kubernetes.py, who create and 
 LEAST_SHARE = 0.02  # of a column's time, for a row of its own
 GO_SHARE = 0.3  # of our seconds: a total needs no samples
 
-Turn = Callable[[str, float], None]
+type Turn = Callable[[str, float], None]
 """Makes the calls of a shape for so many seconds, and notes their cost among the figures."""
 
 

@@ -19,10 +19,10 @@ DEBIAN_GOPATH = Path("/usr/share/gocode")
 USER, ROOT_USER = "bench:secret", "root:secret"
 FAILOVERS = ("failover", "failover-leader")  # of failover.go: a follower or the leader is killed
 
-Figures = dict[str, float]
+type Figures = dict[str, float]
 """A run's `rate`, its `cpu` in cores, and latencies in seconds, such as `put median`."""
 
-Meter = AbstractContextManager[Figures]
+type Meter = AbstractContextManager[Figures]
 """Measures during a block; its figures are complete afterwards."""
 
 _seeds = count(1)  # no run repeats the keys of an earlier one

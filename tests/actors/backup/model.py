@@ -62,7 +62,7 @@ RECOVERY = 8.0  # after an outage of the destination, until the leader has caugh
 CLOCK_ERRORS = (30 * 86400, -30 * 86400, 3600, -3600, 40, -40)
 FAULTS = 8  # in a run
 
-State = dict[bytes, bytes]
+type State = dict[bytes, bytes]
 
 
 @dataclass

@@ -5,7 +5,7 @@ from collections.abc import Iterable, Mapping
 from trioetcd.actors.bolt.reader import BoltReader
 from trioetcd.actors.bolt.writer import BoltWriter
 
-Rows = dict[bytes, bytes]
+type Rows = dict[bytes, bytes]
 
 
 class Bytes:

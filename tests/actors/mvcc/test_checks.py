@@ -93,7 +93,7 @@ def test_a_nested_transaction_may_have_the_operations_that_the_outer_leaves():
 
 # -- The same rule by the letter of etcd's source (checkIntervals), without a thought to time
 
-Interval = tuple[bytes, bytes]
+type Interval = tuple[bytes, bytes]
 
 
 def clashes(operations: list[etcdserverpb.RequestOp]) -> tuple[set[bytes], list[Interval]]:

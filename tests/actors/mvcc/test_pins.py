@@ -55,7 +55,7 @@ def read(cursor: Cursor) -> bytes:
     return cursor.body
 
 
-Begin = Callable[[Store, int], Cursor]
+type Begin = Callable[[Store, int], Cursor]
 BEGINNINGS = pytest.mark.parametrize(
     "begin",
     [

@@ -11,7 +11,7 @@ from trioetcd.wire.pb import etcdserverpb
 
 Delete, Put = etcdserverpb.DeleteRangeRequest, etcdserverpb.PutRequest
 Range, Txn = etcdserverpb.RangeRequest, etcdserverpb.TxnRequest
-Request = Delete | Put | Range | Txn
+type Request = Delete | Put | Range | Txn
 
 FIELDS: dict[type, str] = {
     Delete: "request_delete_range",

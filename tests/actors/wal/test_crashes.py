@@ -27,7 +27,7 @@ from trioetcd.testing.disk import SimulatedDisk
 SNAP = "member/snap"
 CONF_STATE = ConfState(voters=(1, 2, 3))
 
-Event = Entry | HardState | SnapshotRecord
+type Event = Entry | HardState | SnapshotRecord
 
 
 @dataclass

@@ -23,7 +23,7 @@ KEYS = [b"a", b"b", b"c", b"d", b"e", b"f"]
 INTERVAL = 100.0  # seconds between progress ticks
 BURSTS, STEPS = 25, 8  # between two bursts of so many steps it is quiet
 
-Change = tuple[int, bytes]
+type Change = tuple[int, bytes]
 
 
 @dataclass

@@ -16,7 +16,7 @@ from trioetcd.actors.watch import catchup, hub
 from trioetcd.actors.watch.watcher import State, Stream
 from trioetcd.wire.pb import etcdserverpb
 
-Change = tuple[int, bytes, bytes | None, bytes | None]  # revision, key, value, value before
+type Change = tuple[int, bytes, bytes | None, bytes | None]  # revision, key, value, value before
 KEYS = [b"a", b"ab", b"b", b"ba", b"c", b"d"]
 LIMITS = {  # small values, which a run may use instead of the real one
     (change_feed, "LIMIT_BYTES"): [300, 1500],

@@ -10,7 +10,7 @@ from trioetcd.cli.tools.values.kubernetes import Undecodable, is_kubernetes, kin
 from trioetcd.cli.tools.values.value_views import readable, views_of
 from trioetcd.wire.pb.varint import encode
 
-Value = int | str | bytes
+type Value = int | str | bytes
 
 
 def message(*fields: tuple[int, Value]) -> bytes:

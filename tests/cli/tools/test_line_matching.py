@@ -11,7 +11,7 @@ from trioetcd.cli.tools.values import line_matching
 from trioetcd.cli.tools.values.line_matching import LineMatcher
 from trioetcd.client import KeyValue
 
-Texts = tuple[list[str], list[str]]
+type Texts = tuple[list[str], list[str]]
 
 
 def changed_lines(old: list[str], new: list[str]) -> int:

@@ -47,7 +47,7 @@ WAITING_PER_SECOND = Cost(500, 4)  # for the probes of a command that waits for 
 LOOK = Cost(150_000, 8)  # of the watchdog at a member's metrics, during long work
 # Old releases of etcd are searched for the last change, with one count for each revision.
 SEARCH = Cost(16 * REVISIONS, REVISIONS // COUNTS_PER_CALL + 1)
-Outcome = tuple[bool, str]  # whether it has succeeded, and its output
+type Outcome = tuple[bool, str]  # whether it has succeeded, and its output
 
 
 def test_the_sweep_has_every_command_and_view():

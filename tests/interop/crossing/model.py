@@ -2,7 +2,7 @@
 
 from typing import NamedTuple
 
-Changes = dict[str, str | None]  # None deletes a key
+type Changes = dict[str, str | None]  # None deletes a key
 
 PERMITTED = "app/"
 DATA = "app/data/"  # is only read

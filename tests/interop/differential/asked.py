@@ -21,7 +21,7 @@ LEASES = (101, 102, 103, 104, 105)
 TTL = 100_000  # seconds: none runs out
 MAX_DEPTH = 3  # of transactions in transactions
 
-Asked = tuple[str, Message]  # a method, without its package
+type Asked = tuple[str, Message]  # a method, without its package
 
 
 class Requests:

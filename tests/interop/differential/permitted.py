@@ -16,8 +16,8 @@ KEYS = (b"a", b"ab", b"abc", b"b", b"b\0", b"c", b"d", b"dd", b"\xff")
 CELLS = sorted({*KEYS, *(key + b"\0" for key in KEYS)})
 """Every key of the traffic, and the first key behind it: each stands for all up to the next."""
 
-Attached = Mapping[int, Sequence[bytes]]  # lease -> its keys
-Want = tuple[str, set[bytes]]  # "read" or "write", and what
+type Attached = Mapping[int, Sequence[bytes]]  # lease -> its keys
+type Want = tuple[str, set[bytes]]  # "read" or "write", and what
 
 
 def cells(key: bytes, end: bytes = b"") -> set[bytes]:

@@ -19,7 +19,7 @@ from tests.managers.scenarios import (
     talos,
 )
 
-Scenario = Callable[[Cluster], Awaitable[None]]
+type Scenario = Callable[[Cluster], Awaitable[None]]
 
 _MODULES = kubeadm, k3s, talos, gardener, kubespray, etcd_operator, openshift, bitnami, etcd_guide
 SCENARIOS: dict[str, Scenario] = {

@@ -24,7 +24,7 @@ from tests.wire.ports import LinesLog
 from trioetcd.server.config.certificate_check import warn_of_certificates
 
 ROOT = authority("root")
-Line = tuple[str, str]
+type Line = tuple[str, str]
 
 
 def warnings(

@@ -27,7 +27,7 @@ CLUSTER, MAINTENANCE = "/etcdserverpb.Cluster", "/etcdserverpb.Maintenance"
 MOVES = 8
 PAUSE = 0.01  # between two calls of one client
 
-Call = Callable[[str, object, type], Awaitable[object]]
+type Call = Callable[[str, object, type], Awaitable[object]]
 """Path, request and the kind of the answer; an error comes back as its words."""
 
 

@@ -41,7 +41,7 @@ from trioetcd.wire.pb import etcdserverpb
 WAL, SNAP = "/member/wal", "/member/snap"
 LIST = "/etcdserverpb.Cluster/MemberList"
 
-Changes = Callable[[int, Sequence[int]], list[AnyConfChange]]
+type Changes = Callable[[int, Sequence[int]], list[AnyConfChange]]
 """What a log ends with, of the member itself and the two others."""
 
 

@@ -10,7 +10,7 @@ from typing import Any
 import pytest
 
 # The contents of each file with all of its names.
-State = frozenset[tuple[bytes, tuple[str, ...]]]
+type State = frozenset[tuple[bytes, tuple[str, ...]]]
 _CALLS = ("link", "replace", "unlink", "pwrite", "fsync", "fdatasync", "mkdir")
 
 

@@ -49,7 +49,7 @@ class PutAll(NamedTuple):
     pairs: tuple[tuple[bytes, bytes], ...]
 
 
-Request = Get | Put | Delete | Swap | PutAll
+type Request = Get | Put | Delete | Swap | PutAll
 
 
 class ReadResult(NamedTuple):

@@ -32,7 +32,7 @@ from tests.sim.checks.violations import (
     WrongResult,
 )
 
-Log = Mapping[int, Sequence[Event]]  # what happened at each revision
+type Log = Mapping[int, Sequence[Event]]  # what happened at each revision
 FIRST_REVISION = 1  # of an empty store
 
 

@@ -6,7 +6,7 @@ from itertools import permutations
 from tests.sim.faults.injector import Fault
 from trioetcd.testing.network import Route
 
-Routes = list[tuple[str, str]]  # sources and targets
+type Routes = list[tuple[str, str]]  # sources and targets
 
 SLOW_LOOKUP_SECONDS = (0.5, 5.0, 5.0)  # a resolver waits 5 s for a silent DNS server
 

@@ -57,7 +57,7 @@ def choice_in(text: str, beginning: str) -> str:
     return re.split(r";|\n|, or (?=restart|check|move|stop|start|replace|save them)| \w+=", rest)[0]
 
 
-Step = Callable[["LiteralOperator"], Awaitable[None]]
+type Step = Callable[["LiteralOperator"], Awaitable[None]]
 _PHRASES: dict[str, Step] = {}
 
 

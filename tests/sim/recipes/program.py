@@ -24,7 +24,7 @@ from trioetcd.testing.asyncio_programs import run_in_asyncio
 
 AFTERMATH_SECONDS = 3.0  # after a fault, in which a client may still be reconnecting
 CANCEL_CHANCE = 0.25  # of a round
-Function = Callable[[], Awaitable[object]]
+type Function = Callable[[], Awaitable[object]]
 
 
 class Trouble(Flag):

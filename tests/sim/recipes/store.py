@@ -4,7 +4,7 @@ from tests.sim.checks.history import Event
 from tests.sim.checks.observer import Observer
 
 NAMESPACE = b"app/"  # of all programs, so that one quota covers them
-State = dict[bytes, Event]  # the last put of each existing key
+type State = dict[bytes, Event]  # the last put of each existing key
 
 
 class StoreHistory:

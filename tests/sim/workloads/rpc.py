@@ -8,7 +8,7 @@ from trioetcd.wire.errors import DeadlineExceeded
 from trioetcd.wire.grpc.client.channel import Channel
 from trioetcd.wire.pb import etcdserverpb, v3electionpb, v3lockpb
 
-User = tuple[str, str]  # name and password
+type User = tuple[str, str]  # name and password
 ROOT = "root", "root"
 
 _PACKAGES = {"Lock": v3lockpb, "Election": v3electionpb}

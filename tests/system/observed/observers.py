@@ -34,7 +34,7 @@ class Complaint(NamedTuple):
     evidence: str = ""
 
 
-Observer = Callable[[], Awaitable[list[Complaint]]]
+type Observer = Callable[[], Awaitable[list[Complaint]]]
 
 
 def _complaints(site: Site, findings: list[dict]) -> list[Complaint]:

@@ -47,7 +47,7 @@ from trioetcd.wire.http import HTTPRequest, HTTPResponse
 from trioetcd.wire.net.network import Peer
 from trioetcd.wire.support.log import Log
 
-Fields = list[tuple[bytes, bytes]]
+type Fields = list[tuple[bytes, bytes]]
 HEADERS, PRIORITY, WINDOW_UPDATE = 1, 2, 8  # types of frames, RFC 9113 §6
 END_STREAM, END_HEADERS = 1, 4  # their flags
 SECRET = b"s3cr3t"  # a rejected header may hold a token, which must not reach the log

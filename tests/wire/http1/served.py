@@ -12,7 +12,7 @@ from trioetcd.wire.http1.server import serve_http1
 from trioetcd.wire.net.memory_network import MemoryStream, memory_stream_pair
 from trioetcd.wire.net.network import Peer
 
-Handler = Callable[[HTTPRequest], Awaitable[HTTPResponse]]
+type Handler = Callable[[HTTPRequest], Awaitable[HTTPResponse]]
 HEALTH = b"GET /health HTTP/1.1\r\nHost: h\r\n\r\n"
 
 

@@ -11,7 +11,7 @@ from tests.wire.tls.ssl_contexts import client_context
 from trioetcd.wire.tls.factory import ClientTLS, ServerTLS, TLSSettings
 from trioetcd.wire.tls.stream import TLSStream
 
-Client = trio.SSLStream[trio.abc.Stream] | TLSStream
+type Client = trio.SSLStream[trio.abc.Stream] | TLSStream
 
 
 def client_settings(authority: Authority, pair: Pair | None) -> TLSSettings:

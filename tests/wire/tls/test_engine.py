@@ -18,7 +18,7 @@ from trioetcd.wire.tls.factory import ClientTLS, ServerTLS, TLSSettings
 from trioetcd.wire.tls.records import PublicBuffers, clear_errors_publicly
 from trioetcd.wire.tls.settings import RECORD_BYTES
 
-Pair = tuple[TLSEngine, TLSEngine]
+type Pair = tuple[TLSEngine, TLSEngine]
 
 
 class Engines:

@@ -21,7 +21,7 @@ from trioetcd.wire.tls.factory import ClientTLS, ServerTLS, TLSSettings
 from trioetcd.wire.tls.stream import TLSStream
 
 VERSIONS = ["TLS1.2", "TLS1.3"]
-Ends = tuple[TLSStream, TLSStream]
+type Ends = tuple[TLSStream, TLSStream]
 
 
 class Makers:

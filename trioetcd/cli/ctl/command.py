@@ -20,7 +20,7 @@ class Invocation(command.TypedCommand):
     session: Session
 
 
-Run = Callable[[Invocation], Awaitable[None]]
+type Run = Callable[[Invocation], Awaitable[None]]
 Command = command.Command[Run]
 
 

@@ -16,9 +16,9 @@ from trioetcd.cli.ctl.session import error_text
 from trioetcd.wire.errors import EtcdError
 from trioetcd.wire.support.tasks import background_tasks, move_on_when
 
-Write = Callable[[int], Awaitable[object]]  # a function that gets the number of the write
-Open = Callable[[], AbstractAsyncContextManager[Write]]  # connects a writer
-Observer = Callable[[], AbstractAsyncContextManager[object]]
+type Write = Callable[[int], Awaitable[object]]  # a function that gets the number of the write
+type Open = Callable[[], AbstractAsyncContextManager[Write]]  # connects a writer
+type Observer = Callable[[], AbstractAsyncContextManager[object]]
 
 # Each one may log in, which takes a member a tenth of a second, and has to end within its timeout.
 MAX_CONNECTING_WRITERS = 16

@@ -8,7 +8,7 @@ GO = "etcd_server_go_version"  # a metric that only etcd has
 _LINE = re.compile(r"([A-Za-z_:][\w:]*)(?:\{(.*)\})? (\S+)")
 _LABEL = re.compile(r'(\w+)="((?:[^"\\]|\\.)*)"')
 
-Labels = tuple[tuple[str, str], ...]
+type Labels = tuple[tuple[str, str], ...]
 
 
 @dataclass(frozen=True)

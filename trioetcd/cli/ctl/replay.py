@@ -49,7 +49,7 @@ class Replay:
     # Fail if the store is compacted at `first`, and its server may drop that revision's deletions.
     needs_all_deletions: bool = False
 
-    async def events(self) -> AsyncGenerator[Event, None]:
+    async def events(self) -> AsyncGenerator[Event]:
         """Raises Compacted if `first` has been compacted, CommandFailed, or another EtcdError."""
         async with aclosing(self._batches()) as batches:
             async for batch in batches:
@@ -65,7 +65,7 @@ class Replay:
         found = None if await has_reliable_watches(self.session) else await self._last_change()
         return self.last if found is None else found
 
-    async def _batches(self) -> AsyncGenerator[Batch, None]:
+    async def _batches(self) -> AsyncGenerator[Batch]:
         endpoints = (await self.session.client())._endpoints
         wanted = WatchRange(self.key, self.end, self.first)
         if await has_reliable_watches(self.session):
@@ -89,7 +89,7 @@ class Replay:
         if self.needs_all_deletions:
             await self._page(self.key, b"", self.first - 1)
 
-    async def _read(self, watch: Watch, last: int, *, asks: bool) -> AsyncGenerator[Batch, None]:
+    async def _read(self, watch: Watch, last: int, *, asks: bool) -> AsyncGenerator[Batch]:
         """The watch's batches until one reaches revision `last`; `asks` for reports of progress."""
         if last < watch.next_revision:
             return

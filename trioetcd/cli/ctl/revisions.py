@@ -31,7 +31,7 @@ PROGRESS_KEYS = 500  # between two updates of the progress
 GAP_KEYS = 50  # unchanged keys whose values are read rather than skipped by another call
 STRETCH_KEYS = 10_000  # after which the changes that were found so far are read
 
-Pair = tuple[KeyValue | None, KeyValue | None]
+type Pair = tuple[KeyValue | None, KeyValue | None]
 
 
 class TimeNotRecorded(CommandFailed):

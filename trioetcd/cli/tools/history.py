@@ -29,7 +29,7 @@ LONG = """
 Members of trioetcd know these since their startup, and a backup archive knows them for longer.
 """
 
-Change = tuple[Version, Attribution]
+type Change = tuple[Version, Attribution]
 
 
 async def history(invocation: Invocation) -> None:

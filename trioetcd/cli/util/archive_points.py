@@ -44,7 +44,7 @@ LISTINGS = 3  # at most, while a leader merges and removes the files that are be
 # Seconds after the archive's end until which a backup that works has stored another file.
 PATIENCE, POLL_SECONDS = MAX_COVERAGE_INTERVAL + 3, 0.5
 
-Moment = int | At | Ago | None
+type Moment = int | At | Ago | None
 """A revision, a time, or None for the latest point."""
 
 

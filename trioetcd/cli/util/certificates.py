@@ -28,7 +28,7 @@ CA_DAYS, DAYS = 3650, 365  # of validity, by default
 SKEW = datetime.timedelta(hours=1)
 RSA_BITS = 3072
 PEM = serialization.Encoding.PEM
-Key = ec.EllipticCurvePrivateKey | rsa.RSAPrivateKey
+type Key = ec.EllipticCurvePrivateKey | rsa.RSAPrivateKey
 _LABEL = r"[A-Za-z0-9_](?:[A-Za-z0-9_-]*[A-Za-z0-9_])?"
 # A host name, or a wildcard for a domain.
 _NAME = re.compile(rf"(?:\*\.)?{_LABEL}(?:\.{_LABEL})*\.?")

@@ -40,7 +40,7 @@ def require_right_checksums() -> None:
         raise CommandFailed(fault)
 
 
-Run = Callable[[Invocation], None]
+type Run = Callable[[Invocation], None]
 Command = command.Command[Run]
 
 

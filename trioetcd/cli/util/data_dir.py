@@ -213,7 +213,7 @@ def _convert(directory: Path, output: Path) -> None:
         file.datasync()
 
 
-def bolt_pages(engine: Engine) -> Generator[bytes, None, None]:
+def bolt_pages(engine: Engine) -> Generator[bytes]:
     """The database as a file in etcd's format, in pieces and without a digest."""
     with closing(engine.snapshot()) as snapshot:
         writer = BoltWriter(lambda: buckets_of(snapshot, STORAGE_VERSION))

@@ -12,7 +12,7 @@ from typing import Any
 from trioetcd.cli.errors import CommandFailed
 from trioetcd.wire.support.portability import os_processes
 
-Check = Callable[[], None]
+type Check = Callable[[], None]
 """Raises what is wrong."""
 
 

@@ -53,7 +53,7 @@ from trioetcd.server.offline.restore import FIRST_TERM
 from trioetcd.server.storage.offline_state import OfflineState
 from trioetcd.wire.pb import etcdserverpb, leasepb, mvccpb
 
-ShowStep = Callable[[str, int, int], None]  # the step, how much is done, and the total or 0
+type ShowStep = Callable[[str, int, int], None]  # the step, how much is done, and the total or 0
 
 # Rows
 

@@ -9,7 +9,7 @@ from contextlib import suppress
 from functools import partial
 from math import inf
 from types import TracebackType
-from typing import Any, TypeAlias
+from typing import Any
 
 import trio
 
@@ -17,7 +17,7 @@ from trioetcd.process import django_connections
 from trioetcd.process.signals import is_in_job
 from trioetcd.wire.support.tasks import split
 
-JobFunction: TypeAlias = Callable[[], object] | Callable[[Any], object]
+type JobFunction = Callable[[], object] | Callable[[Any], object]
 
 
 class JobCaller:

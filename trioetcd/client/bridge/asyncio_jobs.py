@@ -37,7 +37,7 @@ class AsyncioCaller(JobCaller):
         _run_at_once(anext(self._loop_end))
         host_trio()
 
-    async def _end_with_loop(self) -> AsyncGenerator[None, None]:
+    async def _end_with_loop(self) -> AsyncGenerator[None]:
         """A loop that ends closes its async generators.  A task would show up in `all_tasks`."""
         try:
             yield

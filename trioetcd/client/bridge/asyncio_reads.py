@@ -12,7 +12,7 @@ from trioetcd.wire.grpc.local.threads import Result, ThreadCall, ThreadConnectio
 from trioetcd.wire.http2.headers import Headers
 from trioetcd.wire.support.tasks import is_in_trio
 
-Method = Callable[..., Awaitable[Any]]
+type Method = Callable[..., Awaitable[Any]]
 
 
 async def read_directly(

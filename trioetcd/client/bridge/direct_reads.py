@@ -25,7 +25,7 @@ from trioetcd.wire.http2.headers import Headers
 # These methods await nothing but one `Endpoints.call`, so they need no Trio task.
 DIRECT_READS = {KV.get, KV.text, KV.get_prefix, KV.get_from, KV.range, KV.count_prefix}
 
-Exchange = Callable[[ThreadConnection, str, bytes, Headers], Awaitable[Result]]
+type Exchange = Callable[[ThreadConnection, str, bytes, Headers], Awaitable[Result]]
 """Makes a call, and waits for it in the caller's way.  It returns None if it has given up."""
 
 

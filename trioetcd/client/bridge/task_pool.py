@@ -15,7 +15,7 @@ import trio
 
 IDLE_TASKS = 1000  # that are kept; each takes a few KiB
 
-Spawn = Callable[[Callable[[], Awaitable[None]]], object]
+type Spawn = Callable[[Callable[[], Awaitable[None]]], object]
 """Starts a Trio task in a copy of the current context.  May raise RuntimeError."""
 
 

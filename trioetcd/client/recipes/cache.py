@@ -44,7 +44,7 @@ FIRST_POLL, MAX_POLL = 0.1, 10.0
 FORK_WAIT = 1.0  # seconds for which a forked child waits for the keys, before it uses its parent's
 CLOSED = "the cache is closed: its `with` block has exited, or it was stopped"
 # Reads the keys that changed since a revision, and their count.
-ReadChanged = Callable[[int], Awaitable[Listing]]
+type ReadChanged = Callable[[int], Awaitable[Listing]]
 
 
 @dataclass(frozen=True, slots=True)

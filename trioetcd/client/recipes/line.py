@@ -35,7 +35,7 @@ from typing import Literal, NamedTuple
 from trioetcd.client.values import KeyValue, prefix_range
 
 MAX_SIZE = 1_000_000  # slots of a semaphore
-KeyRange = tuple[bytes, bytes]
+type KeyRange = tuple[bytes, bytes]
 _READERS = b"read"  # begins the keys of our readers, and those of Go's: `read/TIME`
 
 

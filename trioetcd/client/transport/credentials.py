@@ -36,8 +36,8 @@ STALE = (InvalidAuthToken, AuthOldRevision, UserEmpty)
 NEEDS_TOKEN = (*STALE, PermissionDenied)
 MAX_AUTH_CHANGES = 20  # of users and roles during a single call
 
-Kind = type[etcdserverpb.AuthenticateResponse]
-Call = Callable[[str, bytes, Kind, Headers], Awaitable[etcdserverpb.AuthenticateResponse]]
+type Kind = type[etcdserverpb.AuthenticateResponse]
+type Call = Callable[[str, bytes, Kind, Headers], Awaitable[etcdserverpb.AuthenticateResponse]]
 
 
 class Step(Enum):

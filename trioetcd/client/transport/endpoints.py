@@ -54,7 +54,7 @@ from trioetcd.wire.support.tasks import checkpoint_if_late
 
 DAMAGED_ROUNDS = 6  # after which even a patient client reports that all its endpoints are damaged
 
-Server = Endpoint[ServerChannel]
+type Server = Endpoint[ServerChannel]
 _NO_LIMIT = nullcontext()
 
 

@@ -8,8 +8,8 @@ from contextlib import AbstractContextManager, nullcontext
 from contextvars import ContextVar
 from typing import Any, Literal, NamedTuple
 
-Scope = AbstractContextManager[object]
-JobSource = Literal["queue", "schedule"]
+type Scope = AbstractContextManager[object]
+type JobSource = Literal["queue", "schedule"]
 
 # True in the client's own tasks, which make no spans: they outlive the span that they inherit.
 is_background = ContextVar("is_background", default=False)

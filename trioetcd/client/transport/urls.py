@@ -12,7 +12,7 @@ from trioetcd.wire.errors import BadURL
 from trioetcd.wire.net.network import Address, parse_url
 
 _OF_A_LIST = re.compile(r"://.*://|@[^@,]*:\d+,")  # a list in one string, whose last URL has a user
-Password = str | Callable[[], str]
+type Password = str | Callable[[], str]
 
 
 class User(NamedTuple):

@@ -4,7 +4,7 @@ import os
 from collections.abc import Callable, Iterable, Iterator, Sequence
 from contextlib import ExitStack
 from dataclasses import dataclass
-from typing import IO, TYPE_CHECKING, Any, Self, TypeAlias
+from typing import IO, TYPE_CHECKING, Any, Self
 
 from trioetcd import blocking
 from trioetcd.client import TLSSettings
@@ -43,8 +43,8 @@ SORT_TARGETS = {None: "KEY"} | {
 }
 ALARM_TYPES = {"none": pb.NONE, "no space": pb.NOSPACE}
 
-Path: TypeAlias = str | os.PathLike[str]
-Cancel: TypeAlias = Callable[[], None]
+type Path = str | os.PathLike[str]
+type Cancel = Callable[[], None]
 
 
 class KVMetadata:
@@ -59,7 +59,7 @@ class KVMetadata:
         self.response_header = header
 
 
-Pair: TypeAlias = tuple[bytes, KVMetadata]
+type Pair = tuple[bytes, KVMetadata]
 
 
 @dataclass(eq=False)

@@ -6,13 +6,13 @@ Source: grpc include/grpc/impl/channel_arg_names.h.
 from collections.abc import Iterable, Mapping
 from dataclasses import replace
 from math import inf
-from typing import Any, NamedTuple, TypeAlias
+from typing import Any, NamedTuple
 
 from trioetcd.client.opening import OPTIONS
 from trioetcd.compat.etcd3.exceptions import NotSupportedError
 from trioetcd.wire.grpc.client.channel import ChannelOptions
 
-GrpcOptions: TypeAlias = Iterable[tuple[str, Any]] | Mapping[str, Any]
+type GrpcOptions = Iterable[tuple[str, Any]] | Mapping[str, Any]
 
 # Prefixes of the options that only tune connections.  Our client has its own pings and backoff.
 TUNING = (

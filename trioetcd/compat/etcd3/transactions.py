@@ -2,7 +2,7 @@
 
 from collections.abc import Iterable
 from dataclasses import dataclass
-from typing import Any, ClassVar, Self, TypeAlias
+from typing import Any, ClassVar, Self
 
 from trioetcd.client.values import Data
 from trioetcd.compat.etcd3.utils import lease_to_id, to_bytes
@@ -135,7 +135,7 @@ class Txn:
         )
 
 
-Operation: TypeAlias = Put | Get | Delete | Txn
+type Operation = Put | Get | Delete | Txn
 
 
 class Transactions:

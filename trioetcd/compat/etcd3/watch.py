@@ -8,7 +8,7 @@ from contextvars import Context
 from dataclasses import dataclass
 from functools import partial
 from itertools import count
-from typing import TYPE_CHECKING, Any, NamedTuple, Protocol, TypeAlias
+from typing import TYPE_CHECKING, Any, NamedTuple, Protocol
 from weakref import WeakSet
 
 from trioetcd.client.errors import CallTimeout, WatchCompacted
@@ -34,7 +34,7 @@ if TYPE_CHECKING:
 
 STAYS_IN_PARENT = "a watch stays with the parent process: start it after the fork"
 MAX_WAITING = 1000  # responses that wait for their callbacks; then the watches stop reading
-Callback: TypeAlias = Callable[[Any], object]  # gets a WatchResponse, or the error that ends it
+type Callback = Callable[[Any], object]  # gets a WatchResponse, or the error that ends it
 log = logging.getLogger("etcd3.watch")  # python-etcd3's logger, which programs configure
 
 

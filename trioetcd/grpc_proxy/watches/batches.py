@@ -14,7 +14,7 @@ from trioetcd.wire.pb.varint import encode_length
 RESPONSE_BYTES = 4 << 20  # a longer response is split, but only between revisions
 COPIED_BYTES = 4096  # of events that are copied for each watch id; longer ones are shared
 
-Frames = Sequence[tuple[bytes, Sequence[bytes]]]  # the arguments of each `send_framed`
+type Frames = Sequence[tuple[bytes, Sequence[bytes]]]  # the arguments of each `send_framed`
 
 
 def header_field(header: pb.ResponseHeader, revision: int) -> bytes:

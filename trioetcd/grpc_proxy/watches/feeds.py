@@ -19,7 +19,7 @@ from trioetcd.wire.support.fan_out import ask_all
 
 MAX_CHECKS = 128  # of credentials at one time, after a failover
 
-_StreamKey = tuple[Headers, Client | None]  # the credentials, and the owner
+type _StreamKey = tuple[Headers, Client | None]  # the credentials, and the owner
 
 
 class Feeds:

@@ -33,7 +33,7 @@ from trioetcd.wire.pb import etcdserverpb as pb
 
 MAX_PROGRESS_REQUESTS = 100  # of one client that wait for a response; further ones are ignored
 
-User = str | Headers
+type User = str | Headers
 """A user's name, or the credentials of a caller that could not be identified.
 
 It is empty without a token, and if the member does not end watches with their permission.

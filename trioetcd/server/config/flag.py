@@ -21,7 +21,7 @@ from trioetcd.wire.go import (
 )
 from trioetcd.wire.support.hints import hinted
 
-Parser = Callable[[str], Any]
+type Parser = Callable[[str], Any]
 
 
 @dataclass(frozen=True, slots=True)

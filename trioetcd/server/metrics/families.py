@@ -14,8 +14,8 @@ from trioetcd.wire.support.timing import Histogram
 
 CONTENT_TYPE = b"text/plain; version=0.0.4; charset=utf-8"
 
-Kind = Literal["counter", "gauge", "histogram"]
-Labels = Mapping[str, str]
+type Kind = Literal["counter", "gauge", "histogram"]
+type Labels = Mapping[str, str]
 _NONE: Labels = {}
 
 

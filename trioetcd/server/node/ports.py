@@ -385,7 +385,7 @@ def peer_answers(parts: Components, services: Services) -> Answers:
     )
 
 
-ServeLobby = Callable[[Answers], AbstractAsyncContextManager[None]]
+type ServeLobby = Callable[[Answers], AbstractAsyncContextManager[None]]
 """Serves these answers at the peer URLs during a block, before the member itself exists."""
 
 

@@ -47,7 +47,7 @@ from trioetcd.server.offline.scratch import scratch_directory
 from trioetcd.server.storage.offline_state import OfflineState
 from trioetcd.wire.support.portability import os_files
 
-Progress = Callable[[str, int, int], None]
+type Progress = Callable[[str, int, int], None]
 """Receives what is being done, how much of it is done, and the total."""
 
 SHORTEST_TIMEOUT = 0.001  # seconds; each record sets the shortest TTL of leases itself

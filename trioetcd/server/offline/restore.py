@@ -79,7 +79,7 @@ class RestoreTask:
     unix_seconds: float = 0.0  # the time of the restore, for that function
 
 
-Check = Callable[[], None]
+type Check = Callable[[], None]
 """Raises an error if a snapshot file is invalid."""
 
 

@@ -60,7 +60,7 @@ ROUND_TRIP_INTERVAL = 30.0  # seconds between measurements of the round trip; et
 REDIAL_SECONDS = 1.0  # between attempts at the peer URL of a member that is connected otherwise
 _CANCELLED = "context canceled"  # the link has closed, or its control stream
 
-Role = Literal["reader", "writer"]  # of this member on a stream
+type Role = Literal["reader", "writer"]  # of this member on a stream
 
 
 class _Transfer(Enum):

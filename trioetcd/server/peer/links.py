@@ -12,7 +12,7 @@ from contextlib import suppress
 from dataclasses import replace
 from functools import partial
 from itertools import chain
-from typing import TYPE_CHECKING, TypeAlias
+from typing import TYPE_CHECKING
 
 import trio
 
@@ -42,7 +42,7 @@ FAREWELL_TIMEOUTS = 3  # election timeouts for which the link to a removed membe
 KIND_CHECK_SECONDS = 1.0  # between checks of the kind of a member that is not connected
 PROXY_CHECK_SECONDS, PROXY_WARNING_SECONDS = 5.0, 60.0  # between checks, and after a warning
 
-AnyLink: TypeAlias = "PeerLink | EtcdLink"
+type AnyLink = PeerLink | EtcdLink
 
 
 class Links:

@@ -40,7 +40,7 @@ from trioetcd.wire.grpc.server.streaming_call import consume
 from trioetcd.wire.support.log import Log
 from trioetcd.wire.version import ETCD_VERSION
 
-RPCHandler = Callable[[bytes], Awaitable[bytes]]
+type RPCHandler = Callable[[bytes], Awaitable[bytes]]
 
 
 class Raft(Protocol):

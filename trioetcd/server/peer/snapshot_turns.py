@@ -5,7 +5,7 @@ from contextlib import asynccontextmanager
 
 import trio
 
-Pause = Callable[[], Awaitable[None]]
+type Pause = Callable[[], Awaitable[None]]
 """Awaited before each part of a transfer; returns when the transfer may continue."""
 
 

@@ -48,7 +48,7 @@ from trioetcd.wire.tls.factory import ServerTLS, TLSError, TLSSettings
 if TYPE_CHECKING:
     from trioetcd.server.startup.join_request import JoinRequest
 
-ServeEarly = Callable[[RunningNode, trio.Nursery], Awaitable[None]]
+type ServeEarly = Callable[[RunningNode, trio.Nursery], Awaitable[None]]
 """Starts to accept connections that cannot wait until this member has joined, such as those of
 other members, in tasks of the nursery."""
 

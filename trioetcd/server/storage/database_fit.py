@@ -42,7 +42,7 @@ from trioetcd.wire.pb import etcdserverpb
 _OTHER_REQUESTS = "auth_", "lease_grant", "lease_revoke"  # the beginnings of their fields' names
 
 _Request = etcdserverpb.InternalRaftRequest
-Rows = Callable[[str], Iterator[Row]]  # of a bucket, in no particular order
+type Rows = Callable[[str], Iterator[Row]]  # of a bucket, in no particular order
 
 
 def why_unfit(disk: Disk, spare: str, wal: str) -> str:

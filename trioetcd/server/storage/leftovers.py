@@ -105,7 +105,7 @@ LEFTOVERS = (
     Leftover("{root}/fixtures/peer", _CERTIFICATE, "write of a certificate", Fate.DELETE_LATER),
 )
 
-Listing = Callable[[str], list[str]]  # the names in a directory; see `Disk.list`
+type Listing = Callable[[str], list[str]]  # the names in a directory; see `Disk.list`
 
 
 def find(root: str, wal: str, names_in: Listing) -> Iterator[tuple[str, Leftover]]:

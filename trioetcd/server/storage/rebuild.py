@@ -49,9 +49,7 @@ class Rebuilder:
     cluster_id: int
     settings: NodeSettings
 
-    def rebuild(
-        self, engine: Engine, index: int, term: int
-    ) -> Generator[SnapshotMetadata | None, None, None]:
+    def rebuild(self, engine: Engine, index: int, term: int) -> Generator[SnapshotMetadata | None]:
         """Build the state after a committed entry next to `engine`, which keeps it for `adopt`.
 
         Yields None after each slice of the work, and at last the position.

@@ -28,9 +28,9 @@ COMPARED_REQUESTS = 10_000  # the latest ones that write
 _REFUSING_ALARMS = etcdserverpb.NOSPACE, etcdserverpb.CORRUPT
 
 _Request = etcdserverpb.InternalRaftRequest
-_Operation = etcdserverpb.PutRequest | etcdserverpb.DeleteRangeRequest
+type _Operation = etcdserverpb.PutRequest | etcdserverpb.DeleteRangeRequest
 
-IsDenied = Callable[[_Request, bytes], bool]
+type IsDenied = Callable[[_Request, bytes], bool]
 """Whether the database's users and roles forbid a request to write a key."""
 
 

@@ -16,7 +16,7 @@ if TYPE_CHECKING:
     from trioetcd.wire.grpc.local.connection import LocalConnection
     from trioetcd.wire.grpc.server.service import UnaryCall
 
-Result = bytes | EtcdError | None  # None if the connection does not accept calls
+type Result = bytes | EtcdError | None  # None if the connection does not accept calls
 
 
 @dataclass(slots=True)

@@ -43,7 +43,7 @@ from trioetcd.wire.net.network import Peer
 _PING, _PING_ACK = (HEADER.pack(8 << 8 | Type.PING, flags, 0) for flags in (0, Flag.ACK))
 _ACK = HEADER.pack(Type.SETTINGS, Flag.ACK, 0)  # the whole frame that acknowledges SETTINGS
 
-OpenPlain = Callable[[Streams, int, ClassifiedHeaders], object]
+type OpenPlain = Callable[[Streams, int, ClassifiedHeaders], object]
 """Makes the `Stream` of a request that is not gRPC."""
 
 

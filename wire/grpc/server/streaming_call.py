@@ -25,10 +25,10 @@ from trioetcd.wire.support.invariant import invariant
 SEND_BUFFER_BYTES = 256 * 1024  # unsent; with as many, `send` waits
 GRANT_BYTES = 256 * 1024  # of window, given back together; a slow sender still sees progress
 
-OnMessage = Callable[[bytes], Callable[[], Awaitable[object]] | None]
+type OnMessage = Callable[[bytes], Callable[[], Awaitable[object]] | None]
 """Handles a message.  Like an actor's step, it returns a continuation if it has to wait."""
 
-Flush = Callable[[bool], None]
+type Flush = Callable[[bool], None]
 """Begins the work that an `OnMessage` has gathered, before any other task runs.
 
 Its argument is True at the end of a port's batch, like `BatchHandler.flush`.  It is False in the

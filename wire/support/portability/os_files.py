@@ -18,7 +18,7 @@ if sys.platform != "win32":
 EXT4_INTERNAL_BLOCKS = 4096  # at most; ext4 reports them as free, but not even root gets them
 CAN_LINK_SCRIPTS = sys.platform != "win32"  # there a symbolic link needs a privilege
 UNSUPPORTED = (errno.EOPNOTSUPP, errno.ENOTSUP, errno.EINVAL, errno.ENOSYS)  # by a file system
-StrPath = str | os.PathLike[str]
+type StrPath = str | os.PathLike[str]
 # Windows lacks directory syncs and the replacing of open files.
 CAN_STORE_DATABASES = sys.platform != "win32"
 _WRITE_AND_WAIT = 1 | 2 | 4  # SYNC_FILE_RANGE_WAIT_BEFORE, _WRITE and _WAIT_AFTER

@@ -14,7 +14,7 @@ from typing import BinaryIO
 if sys.platform != "win32":
     import termios
 
-Handler = Callable[[int, object], None]  # of a signal
+type Handler = Callable[[int, object], None]  # of a signal
 TERMINATING_SIGNALS = [signal.SIGINT, signal.SIGTERM]
 if sys.platform != "win32":
     TERMINATING_SIGNALS += [signal.SIGHUP, signal.SIGQUIT]

@@ -56,7 +56,7 @@ async def place(request: pytest.FixtureRequest, scene: Scene):
         yield f"/c/{request.param}", client
 
 
-Place = tuple[str, Client]
+type Place = tuple[str, Client]
 
 
 async def test_the_token_leaves_the_address(page: Page, scene: Scene):

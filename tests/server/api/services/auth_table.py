@@ -32,7 +32,7 @@ REFUSALS = {error.text for error in (UserEmpty, InvalidAuthToken, PermissionDeni
 ALLOWED = ""
 EMPTY, INVALID, DENIED = UserEmpty.text, InvalidAuthToken.text, PermissionDenied.text
 
-Outcome = dict[str, str]
+type Outcome = dict[str, str]
 
 
 def outcome(nobody: str, wrong: str, bob: str, alice: str, root: str) -> Outcome:

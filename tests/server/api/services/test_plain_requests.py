@@ -14,7 +14,7 @@ from trioetcd.server.api.services.kv import (
 from trioetcd.wire.pb import etcdserverpb
 
 Put, Range = etcdserverpb.PutRequest, etcdserverpb.RangeRequest
-Recognize = Callable[[bytes], object]
+type Recognize = Callable[[bytes], object]
 KEY = b"/registry/pods/default/web-0"
 
 

@@ -17,7 +17,7 @@ from trioetcd.client import Hold
 from trioetcd.errors import NotAcquired
 
 WAKE_SECONDS = 1.0  # within which a waiter enters once it is its turn, if there is no trouble
-Block = AbstractAsyncContextManager[Hold]
+type Block = AbstractAsyncContextManager[Hold]
 
 
 class SharedLock(Workload):

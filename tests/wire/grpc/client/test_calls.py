@@ -51,7 +51,7 @@ ANSWERS = {
 }
 
 
-Arrival = Callable[[Iterable[bytes]], Iterable[bytes]]
+type Arrival = Callable[[Iterable[bytes]], Iterable[bytes]]
 """How frames come from the network: as what pieces."""
 
 

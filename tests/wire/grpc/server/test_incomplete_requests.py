@@ -39,7 +39,7 @@ ODD = [(n, v if n != b"content-type" else b"application/grpc+proto") for n, v in
 PLAIN = [(b":method", b"POST"), (b":scheme", b"http"), (b":path", b"/"), (b":authority", b"a")]
 KINDS = pytest.mark.parametrize("fields", [GRPC, ODD], ids=["usual", "odd"])
 
-Fields = list[tuple[bytes, bytes]]
+type Fields = list[tuple[bytes, bytes]]
 
 
 class Client:

@@ -203,7 +203,7 @@ COMMANDS = [
 # elect --listen
 
 _Range = etcdserverpb.RangeRequest
-Show = Callable[[etcdserverpb.RangeResponse], None]
+type Show = Callable[[etcdserverpb.RangeResponse], None]
 
 
 async def observe(session: Session, name: bytes, show: Show) -> None:

@@ -11,7 +11,7 @@ from trioetcd.wire.go import go_quote
 from trioetcd.wire.pb import authpb, etcdserverpb, mvccpb
 from trioetcd.wire.pb.pool import word_of
 
-Rows = Iterable[tuple[str, object] | None]  # names and values; None is an empty line
+type Rows = Iterable[tuple[str, object] | None]  # names and values; None is an empty line
 _PERMISSIONS = authpb.Permission.Type.DESCRIPTOR
 
 

@@ -43,8 +43,8 @@ _SUBJECTS = {
 }
 _PERMISSION_FIELDS = (*_SUBJECTS, "access", "end", "namespace")
 
-Span = tuple[bytes, bytes]  # a key, and the end of its range
-Role = dict[Span, Access]
+type Span = tuple[bytes, bytes]  # a key, and the end of its range
+type Role = dict[Span, Access]
 
 
 class Value(NamedTuple):

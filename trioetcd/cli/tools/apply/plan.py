@@ -98,7 +98,7 @@ class SetQuota:
     limits: Limits
 
 
-Step = AddRole | AddUser | SetPermission | SetMembership | SetQuota
+type Step = AddRole | AddUser | SetPermission | SetMembership | SetQuota
 
 
 @dataclass

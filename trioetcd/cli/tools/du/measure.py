@@ -43,7 +43,7 @@ SPARE_BYTES = 256 << 20  # that a snapshot leaves free in TMPDIR, which may be a
 SHORT_REVISIONS, SMALL_DATABASE_REVISIONS, SMALL_DATABASE_BYTES = 1000, 50_000, 32 << 20
 FIRST_PAGE_KEYS, PAGE_KEYS, PAGE_BYTES = 16, 500, 1 << 20  # of a listing
 
-Progress = Callable[[str, int, int], None]
+type Progress = Callable[[str, int, int], None]
 """Receives a unit, "keys" or "bytes", how many of them are done, and their total."""
 
 

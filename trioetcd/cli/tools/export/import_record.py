@@ -13,7 +13,7 @@ from functools import partial
 
 MAX_RANGES = 10_000  # so that the record fits into one request; the oldest are dropped
 MANY_RANGES = 100  # more are worth a look at all keys, after which most ranges can be joined
-Range = tuple[int, int]  # the first and the last revision
+type Range = tuple[int, int]  # the first and the last revision
 
 
 class ImportRecord:

@@ -2,7 +2,6 @@
 
 from collections.abc import AsyncIterator, Awaitable, Callable
 from contextlib import asynccontextmanager, suppress
-from typing import TypeAlias
 
 from trioetcd.cli.ctl.batches import run_parallel
 from trioetcd.cli.ctl.command import Invocation
@@ -27,7 +26,7 @@ NAMESPACE = {"namespace": Flag("", "prefix that the application passes to `clien
 PARALLEL_READS = 8
 PAGE_LETTERS = 32  # in one response; each may have more than a megabyte
 
-ScheduleAction: TypeAlias = Callable[[ScheduleControl], Awaitable[None]]
+type ScheduleAction = Callable[[ScheduleControl], Awaitable[None]]
 
 
 class ListingDenied(CommandFailed):

@@ -30,7 +30,7 @@ CANNOT_LIST = "it runs etcd or trioetcd 0.11, which do not list them"
 _WHO = ("member", "user", "address", "subject", "issuer", "expires")
 KEY_DIGITS = 8  # of the ID that tells apart two CAs of the same name
 
-_Client = monitorpb.ConnectedClient | monitorpb.RejectedClient
+type _Client = monitorpb.ConnectedClient | monitorpb.RejectedClient
 
 
 @dataclass(frozen=True)

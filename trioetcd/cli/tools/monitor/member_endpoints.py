@@ -29,7 +29,7 @@ HIDDEN_BY_PROXY = Reason("a gRPC proxy lists itself instead of the members", Cau
 OTHER_MEMBER = Reason("another member answers at its endpoint", Cause.OTHER_MEMBER)
 ENDPOINT_CHECKS = 12  # connections; a balancer of two that picks at random passes once in 4,096
 _HAS_RESPONDED = None, Cause.STARTING
-Statuses = dict[str, etcdserverpb.StatusResponse]  # by endpoint, the first to answer first
+type Statuses = dict[str, etcdserverpb.StatusResponse]  # by endpoint, the first to answer first
 
 
 async def locate_members(session: Session, facts: ClusterFacts) -> list[MemberFacts]:

@@ -22,8 +22,8 @@ from trioetcd.wire.http import BodySender, HTTPRequest, HTTPResponse
 
 JSON = (b"content-type", b"application/json")
 LINES = (b"content-type", b"application/x-ndjson")
-JSONObject = dict[str, Any]  # is sent as JSON
-Send = Callable[[JSONObject], Awaitable[None]]
+type JSONObject = dict[str, Any]  # is sent as JSON
+type Send = Callable[[JSONObject], Awaitable[None]]
 _GRPC_CODE = re.compile(r"rpc error: code = \w+ desc = ")
 
 

@@ -86,7 +86,7 @@ class Past(NamedTuple):
     lease_ttls: Mapping[int, int]  # as they were granted, by id
 
 
-Seen = Callable[[Change, KeyValue | None, KeyValue | None], object]
+type Seen = Callable[[Change, KeyValue | None, KeyValue | None], object]
 """Receives each change as it is found, with the key as it is and as it was."""
 
 

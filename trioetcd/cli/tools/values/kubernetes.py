@@ -30,7 +30,7 @@ _OBJECT = {"1": ["metadata", f"{_META}.ObjectMeta", "always"]}  # fields that al
 _EPOCH = datetime(1970, 1, 1, tzinfo=UTC)
 _SIZES = {1: 8, 5: 4}  # bytes of fixed-size values, by protobuf wire type
 _BROKEN = (LookupError, ValueError, TypeError, AttributeError, RecursionError)
-Fields = Mapping[str, list[str]]
+type Fields = Mapping[str, list[str]]
 
 
 class Undecodable(Exception):

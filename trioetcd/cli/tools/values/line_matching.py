@@ -17,7 +17,7 @@ from typing import NamedTuple
 
 HORIZON_EDITS = 64  # after so many, the search keeps its best path and starts again from its end
 
-Pair = tuple[int, int]
+type Pair = tuple[int, int]
 """The positions of a shared line in the old and in the new text."""
 
 

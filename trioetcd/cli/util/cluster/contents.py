@@ -30,7 +30,7 @@ UNIT_NAMES = (SERVICE, SNAPSHOT_SERVICE, "trioetcd-backup.timer")
 BACKUP_DROP_IN = f"{SERVICE}.d/backup.conf"
 _ALGORITHM = "ecdsa"
 
-Files = dict[str, bytes]
+type Files = dict[str, bytes]
 """Contents by relative path."""
 
 _README = f"""\

@@ -29,7 +29,7 @@ _NEVER_SHARED = re.compile(
     r"ETCD_(INITIAL_CLUSTER.*|FOUNDERS|JOIN|REPLACE|FORCE_NEW_CLUSTER|CONFIG_FILE|ROOT_PASSWORD)"
 )
 
-Variables = Mapping[str, str]
+type Variables = Mapping[str, str]
 
 
 def founding(machines: Sequence[Machine], token: str) -> Variables:

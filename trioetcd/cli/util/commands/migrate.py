@@ -205,7 +205,7 @@ def _to_go(invocation: Invocation, found: DataDir, output: str) -> None:
     invocation.print(f"{output} is ready for `etcdutl snapshot restore {output}`\n")
 
 
-def _all_rows(engine: Engine) -> Generator[tuple[str, list[Row]], None, None]:
+def _all_rows(engine: Engine) -> Generator[tuple[str, list[Row]]]:
     with closing(engine.snapshot()) as snapshot:
         yield from ((bucket, [row]) for bucket in ALL for row in snapshot.rows(bucket))
 

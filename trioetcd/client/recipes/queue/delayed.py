@@ -25,7 +25,7 @@ from trioetcd.wire.errors import TooManyOperations
 SPARE_KEYS = 16  # in a page; they cost as much as one more page, and may cover further priorities
 GROWTH = 8  # of the number of pages from one call to the next
 
-Span = tuple[bytes, bytes]
+type Span = tuple[bytes, bytes]
 
 
 class DelayedSearch:

@@ -25,7 +25,7 @@ from contextlib import (
 from dataclasses import dataclass
 from datetime import timedelta, tzinfo
 from functools import partial
-from typing import Self, TypeAlias
+from typing import Self
 
 import trio
 
@@ -83,7 +83,7 @@ LONG_RUN_PERIODS = 3  # that begin during a run before it is logged
 LONG_RUN_SECONDS = 1.0  # for which a run may last without being logged, however short the periods
 
 # Makes a context manager around the wait for a run, through which the caller can end that wait.
-Waiting: TypeAlias = Callable[[], AbstractContextManager[object]]
+type Waiting = Callable[[], AbstractContextManager[object]]
 
 
 @held_by_lease

@@ -22,7 +22,7 @@ from typing import (
     get_type_hints,
 )
 
-Location = tuple[str | int, ...]  # names and indexes that lead into nested input
+type Location = tuple[str | int, ...]  # names and indexes that lead into nested input
 _INPUT_VALIDATORS = ("BeforeValidator", "WrapValidator", "PlainValidator")
 
 

@@ -52,10 +52,10 @@ TOO_SLOW = Refused(Status.UNAVAILABLE, "too much is unsent to all clients, and t
 _RESULT = b'{"result":%b}\n'  # a line of a stream
 _EVENTS = b'"events":['  # the last field of a WatchResponse
 
-InTurns = Callable[[Slices[None]], Awaitable[None]]
+type InTurns = Callable[[Slices[None]], Awaitable[None]]
 """Runs long work in the turns of a call's client."""
 
-ToJSON = Callable[[bytes], Awaitable[bytes]]
+type ToJSON = Callable[[bytes], Awaitable[bytes]]
 """Converts a response of one call.  Raises EtcdError if it has a damaged row."""
 
 

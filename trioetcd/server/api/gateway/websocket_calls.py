@@ -21,7 +21,7 @@ from trioetcd.wire.websocket import WebSocket
 MAX_PIECES = 64  # messages in one document, which is parsed again with each
 MAX_UNREAD = 2  # requests that the call has not read yet; each may have megabytes
 
-Decode = Callable[[bytes, list[bytes]], Awaitable[None]]
+type Decode = Callable[[bytes, list[bytes]], Awaitable[None]]
 """Adds the requests in a JSON text to a list.  Raises BadJSON, or EtcdError if one is too large."""
 
 

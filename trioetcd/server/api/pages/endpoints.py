@@ -29,7 +29,7 @@ _TEXT = [(b"content-type", b"text/plain; charset=utf-8")]
 _NO_SNIFFING = (b"x-content-type-options", b"nosniff")
 
 
-Page = Callable[[HTTPRequest], Awaitable[HTTPResponse]]
+type Page = Callable[[HTTPRequest], Awaitable[HTTPResponse]]
 
 
 def made_late(make: Callable[[], Page]) -> Page:

@@ -29,7 +29,7 @@ _NAME_IGNORED = (
 )
 _NEEDS_NO_NAME = "the JSON API needs a certificate from `certs client --no-common-name`"
 
-Header = tuple[bytes, bytes]
+type Header = tuple[bytes, bytes]
 
 
 class OriginPolicy:

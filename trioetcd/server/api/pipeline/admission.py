@@ -65,7 +65,7 @@ _SERVED_WHEN_OUTVOTED = (
     "/grpc.reflection.",
 )
 
-Abort = Callable[[EtcdError], None]
+type Abort = Callable[[EtcdError], None]
 """Ends a stream with an error."""
 
 

@@ -29,7 +29,7 @@ MAX_HOSTS, OTHER_HOSTS = 64, "other hosts"  # whose calls are counted apart, for
 SHOWN_HOSTS = 3
 _MONITOR = MONITOR_AGENT.encode()
 
-_Key = str | int | tuple[str | int]  # a user or a connection; in a tuple if it is a monitor
+type _Key = str | int | tuple[str | int]  # a user or a connection; in a tuple if it is a monitor
 
 
 class Client:

@@ -42,10 +42,10 @@ from trioetcd.wire.grpc.server.service import Registry, UnaryCall
 from trioetcd.wire.net.network import Peer
 from trioetcd.wire.support.invariant import invariant
 
-Handler = Callable[[UnaryCall, "Batch"], None]
+type Handler = Callable[[UnaryCall, Batch], None]
 """Serves a call of a batch.  May raise EtcdError, which refuses the call, or NotYetApplied."""
 
-_Gathered = dict[Callable[[list[Any]], None], list[Any]]  # the items for each receiver
+type _Gathered = dict[Callable[[list[Any]], None], list[Any]]  # the items for each receiver
 _connection_of = attrgetter("connection")
 
 SHARED_READ_SECONDS = 2 * READ_SECONDS  # in one step, for the gathered reads of all connections

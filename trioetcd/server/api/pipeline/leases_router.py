@@ -61,7 +61,7 @@ _QUERY = struct.Struct(">qB")  # lease, kind
 _RESULT = struct.Struct(">qq")  # seconds left, granted TTL
 _NOT_FOUND, _SEND_ALONE = 0, -1
 
-Respond = Callable[[TimeLeft | EtcdError], None]
+type Respond = Callable[[TimeLeft | EtcdError], None]
 
 
 class _Open:

@@ -24,7 +24,7 @@ from trioetcd.wire.grpc.local.stream import BufferedStream
 from trioetcd.wire.grpc.local.unary import LocalResponder, call_unary
 from trioetcd.wire.grpc.server.service import Context, Method, Registry, Responder, UnaryCall
 
-Respond = Callable[[UnaryCall, bytes], None]
+type Respond = Callable[[UnaryCall, bytes], None]
 """Continues a call, given the response to its relayed call.  May raise EtcdError or DecodeError."""
 
 

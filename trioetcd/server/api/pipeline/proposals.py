@@ -34,7 +34,7 @@ REQUEST_OVERHEAD_BYTES = 512 * 1024  # that gRPC accepts above the request limit
 
 JOINED_BYTES = 1024  # of a response; a longer one is not copied to add its header
 
-_Charge = tuple[Client, int, int]  # of a client's writes in one batch: their cost and number
+type _Charge = tuple[Client, int, int]  # of a client's writes in one batch: their cost and number
 
 
 class Proposals:

@@ -61,8 +61,8 @@ _GET_OPTIONS = {b"": False, _ONE_ROW: False, _SERIALIZABLE: True, _ONE_ROW + _SE
 
 _RangeRequest = etcdserverpb.RangeRequest
 _TxnRequest = etcdserverpb.TxnRequest
-_LongTxn = tuple[UnaryCall, Txn, TxnFacts, Slices[None]]  # with the rest of its validation
-_LongRead = tuple[Cursor, int]  # with the number of values that it may return
+type _LongTxn = tuple[UnaryCall, Txn, TxnFacts, Slices[None]]  # with the rest of its validation
+type _LongRead = tuple[Cursor, int]  # with the number of values that it may return
 
 
 class KVService:

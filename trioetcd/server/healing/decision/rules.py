@@ -56,7 +56,7 @@ class Occasion(Flag):
     REFUSAL = auto()  # it has refused this member's stream
 
 
-Rule = Callable[[Own, Peer], Verdict | None]
+type Rule = Callable[[Own, Peer], Verdict | None]
 _OPENING = Occasion.STREAM | Occasion.SNAPSHOT
 _RAFT = Occasion.STREAM | Occasion.MESSAGES
 

@@ -43,7 +43,7 @@ ALONE_SECONDS = 60.0  # the same for a sole member, which rests; it may have a r
 NO_MEMBER = 0  # in an alarm, as in etcd: no majority shows which member is corrupt
 
 Hash = etcdserverpb.HashKVResponse
-LocalHash = Callable[[bytes], Awaitable[bytes]]
+type LocalHash = Callable[[bytes], Awaitable[bytes]]
 """This member's response to a HashKVRequest."""
 
 

@@ -19,7 +19,7 @@ _READ_BYTES = 256 * 1024
 _HEAD_SECONDS = 10.0
 _LINGER_SECONDS = 0.5
 
-Upload = Callable[[HTTPRequest, AsyncIterator[bytes]], Awaitable[HTTPResponse]]
+type Upload = Callable[[HTTPRequest, AsyncIterator[bytes]], Awaitable[HTTPResponse]]
 
 
 def closing_connections(handler: HTTPHandler) -> HTTPHandler:

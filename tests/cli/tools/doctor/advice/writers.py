@@ -14,7 +14,7 @@ from trioetcd.wire.pb import mvccpb
 
 WRITE_SECONDS = 0.5  # between two writes to one machine
 
-Write = tuple[bytes, bytes]  # a key and a value
+type Write = tuple[bytes, bytes]  # a key and a value
 
 
 class Writers:

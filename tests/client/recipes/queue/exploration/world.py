@@ -92,7 +92,7 @@ class World(NamedTuple):
     is_excused: bool = False  # a lease may have expired before its outcomes were written
 
 
-Steps = Iterator[tuple[str, World]]
+type Steps = Iterator[tuple[str, World]]
 
 
 class Exploration:

@@ -4,7 +4,7 @@ from collections.abc import Sequence
 from dataclasses import dataclass
 from enum import Enum, auto
 from math import inf
-from typing import NamedTuple, TypeAlias
+from typing import NamedTuple
 
 from trioetcd.client.recipes.queue.protocol.claims import Claim
 from trioetcd.client.recipes.queue.protocol.view import Heads, View
@@ -136,8 +136,8 @@ class Silence(Enum):
     INTERRUPTED = auto()
 
 
-Wait: TypeAlias = WatchTicket | WatchQueue | Sleep
-Request: TypeAlias = Send | Search | GrantLine | RenewLine | RevokeLine
-Result: TypeAlias = NeedLease | DropLease | Start | Deliver | Finish
-Action: TypeAlias = Request | Wait | BackOff | Result | Fail
-Reply: TypeAlias = Txn | Heads | int | EtcdError | Silence | None
+Wait = WatchTicket | WatchQueue | Sleep
+Request = Send | Search | GrantLine | RenewLine | RevokeLine
+Result = NeedLease | DropLease | Start | Deliver | Finish
+Action = Request | Wait | BackOff | Result | Fail
+type Reply = Txn | Heads | int | EtcdError | Silence | None

@@ -5,7 +5,6 @@ named without the queue's prefix, because the client's namespaces share the memo
 """
 
 from dataclasses import dataclass, field
-from typing import TypeAlias
 
 from trioetcd.client.recipes.queue.protocol.line import Line
 from trioetcd.client.recipes.queue.protocol.selection import Experience
@@ -34,7 +33,7 @@ class QueueMemory:
     jumps: set[int] = field(default_factory=set)  # the priorities where `DelayedSearch` reads pages
 
 
-QueueMemories: TypeAlias = dict[bytes, QueueMemory]  # by the queue's name with its namespace
+type QueueMemories = dict[bytes, QueueMemory]  # by the queue's name with its namespace
 
 
 def recall(memories: QueueMemories, full_name: bytes) -> QueueMemory:
