@@ -226,7 +226,9 @@ Ctrl-C stops it.""")
                 raft = "yes" if status.is_leader else "no", status.term, status.raft_index
                 rows.append((*identity, *raft, f"{status.db_size_bytes // 1024} KiB"))
         widths = [max(len(str(cell)) for cell in column) for column in zip(*rows, strict=True)]
-        lines = ("  ".join(map(str.ljust, map(str, row), widths)).rstrip() for row in rows)
+        lines = (
+            "  ".join(map(str.ljust, map(str, row), widths, strict=False)).rstrip() for row in rows
+        )
         return "\n".join(lines)
 
 

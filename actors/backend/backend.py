@@ -199,7 +199,7 @@ class Backend:
         found = self.engine.rows(revisions)
         for layer in (self._committing, self._pending):
             if layer is not None and layer.rows:
-                found = map(layer.rows.get, revisions, found)  # else the value below
+                found = map(layer.rows.get, revisions, found, strict=False)  # else the value below
         return found
 
     def wrong_row(self) -> DatabaseDamaged:
@@ -251,7 +251,7 @@ class Backend:
                 del keys[bisect_right(keys, min(ends)) :]
             values = list(map(rows.get, keys))
             for layer in layers:
-                values = list(map(layer.buckets[bucket].get, keys, values))
+                values = list(map(layer.buckets[bucket].get, keys, values, strict=False))
             found += [
                 (key, value) for key, value in zip(keys, values, strict=True) if value is not None
             ]

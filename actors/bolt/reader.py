@@ -255,9 +255,9 @@ def _leaf(node: bytes, where: str, page: int) -> _Leaf:
         raise BoltCorrupt(f"{where}: {count} rows do not fit into it")
     fields = struct.unpack_from(f"<{4 * count}I", node, HEADER.size)
     flags, positions, key_sizes, value_sizes = (fields[number::4] for number in range(4))
-    starts = list(map(add, range(HEADER.size, table, ELEMENT_BYTES), positions))
-    middles = list(map(add, starts, key_sizes))
-    ends = list(map(add, middles, value_sizes))
+    starts = list(map(add, range(HEADER.size, table, ELEMENT_BYTES), positions, strict=False))
+    middles = list(map(add, starts, key_sizes, strict=False))
+    ends = list(map(add, middles, value_sizes, strict=False))
     if count and (min(starts) < table or max(ends) > len(node) or not all(key_sizes)):
         raise BoltCorrupt(f"{where}: one of its {count} rows is out of bounds or has no key")
     if table + sum(key_sizes) + sum(value_sizes) > len(node):  # each would get a copy of the page
@@ -269,7 +269,7 @@ def _leaf(node: bytes, where: str, page: int) -> _Leaf:
     if max(flags, default=0) > BUCKET:
         raise BoltCorrupt(f"{where}: a row has the flags {max(flags):#x}")
     keys = [key for key, _ in rows]
-    if not all(map(lt, keys, keys[1:])):
+    if not all(map(lt, keys, keys[1:], strict=False)):
         raise BoltCorrupt(f"{where}: keys are not in order")
     return _Leaf(rows, flags)
 

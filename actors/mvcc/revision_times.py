@@ -308,7 +308,7 @@ class RevisionTimes(Timeline):
         now = self.read_clock()
         start, end = bisect_left(self._indexes, after), bisect_right(self._indexes, through)
         columns = self._times[start:end], self._indexes[start:end], self._revisions[start:end]
-        marks = list(map(Mark, *columns))
+        marks = list(map(Mark, *columns, strict=False))
         gaps = [gap for gap in self._gaps if marks and marks[0].time <= gap.until <= marks[-1].time]
         began, ended = self._applied_at(after), self._applied_at(through)
         settings, until = list(self._settings), covered if covered > -math.inf else None

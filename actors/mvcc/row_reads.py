@@ -106,7 +106,7 @@ def scan_events(
     positions = [event[:2] for event in events]
     end = max(positions, default=start) if is_cut else min(stop, (index.last + 1, 0))
     order = [(event.main, event.sub, event.dead) for event in events]
-    in_order = not order or all(map(lt, [start, *order], [*order, stop]))
+    in_order = not order or all(map(lt, [start, *order], [*order, stop], strict=False))
     if not (in_order and all(map(set(positions).__contains__, index.sizes.positions(start, end)))):
         raise rows.wrong_row()
     return events, is_cut

@@ -194,7 +194,7 @@ def ratios_to_go(shape: str, servers: list[Server], best: Callable[..., Server])
 
 def ratio(ours: list[float], theirs: list[float]) -> float:
     """The median of the rounds' ratios, since both drift with the machine."""
-    return statistics.median(map(truediv, ours, theirs))
+    return statistics.median(map(truediv, ours, theirs, strict=False))
 
 
 def ratios_to_plain(shape: str, servers: list[Server]) -> list[str]:

@@ -210,7 +210,7 @@ def test_a_new_cluster_forms_before_its_last_member_starts(kind: str, tmp_path: 
     cluster = MovingCluster(tmp_path)
     cluster.release = kind.removeprefix("etcd-")
     cluster.urls = {name: f"http://127.0.0.1:{free_port()}" for name in ("m1", "m2", "m3")}
-    *first, last = map(cluster._server, cluster.urls, (kind, "trioetcd", kind))
+    *first, last = map(cluster._server, cluster.urls, (kind, "trioetcd", kind), strict=False)
     try:
         with ThreadPoolExecutor(2) as pool:
             list(pool.map(Server.start, first))

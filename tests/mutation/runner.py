@@ -91,7 +91,9 @@ class Runner:
         self._find_proxies()
         self._limits = defaultdict(lambda: (0, 0))  # by file, since any test may set up a fixture
         for test, item in self._items.items():
-            self._limits[item.path] = tuple(map(max, self._limits[item.path], self._costs[test]))
+            self._limits[item.path] = tuple(
+                map(max, self._limits[item.path], self._costs[test], strict=False)
+            )
         for module in modules:  # or else each child would import it
             with suppress(ImportError):
                 import_module(module)

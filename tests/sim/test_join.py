@@ -48,7 +48,7 @@ def test_growing_from_one_to_five_and_replacing_one_loses_and_pauses_no_write():
             assert await outcome(lost) == ""
         assert lost.node.member_id != old
         assert await roles(cluster) == ["m1", "m2", "m3", "m4", "m5"]
-        assert max(map(float.__sub__, times[1:], times)) < 0.5
+        assert max(map(float.__sub__, times[1:], times, strict=False)) < 0.5
 
     run_scenario(1, play, members=1, retention=Retention(snapshot_count=20, catchup_entries=5))
 

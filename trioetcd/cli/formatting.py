@@ -103,7 +103,7 @@ class Table:
         """The table without borders, with cells to the left and each row on one line."""
         rows = [[title.upper() for title in self.columns], *self.rows]
         widths = [max(map(display_width, cells)) for cells in zip(*rows, strict=True)]
-        padded = (map(_to_the_left, row, widths) for row in rows)
+        padded = (map(_to_the_left, row, widths, strict=False) for row in rows)
         return "".join("  ".join(cells).rstrip() + "\n" for cells in padded)
 
 

@@ -313,7 +313,9 @@ def test_all_that_the_log_caches_follows_from_its_entries_and_its_writes(seed: i
                 writes[receipt] = log.last_index, log.committed
             case "sync" if writes:
                 log.end_writes(min(writes))
-                stable, durable_commit = map(max, (stable, durable_commit), writes.pop(min(writes)))
+                stable, durable_commit = map(
+                    max, (stable, durable_commit), writes.pop(min(writes)), strict=False
+                )
             case "commit":
                 log.commit_to(rng.randint(log.offset, log.last_index))
             case "compact":

@@ -92,7 +92,9 @@ def group_name(group: Group) -> str:
 def _aligned(table: Table) -> str:
     rows = [[title.upper() for title in table.columns], *table.rows]
     widths = [max(len(row[at]) for row in rows) for at in range(len(table.columns) - 1)]
-    return "".join("  ".join([*map(str.rjust, row, widths), row[-1]]) + "\n" for row in rows)
+    return "".join(
+        "  ".join([*map(str.rjust, row, widths, strict=False), row[-1]]) + "\n" for row in rows
+    )
 
 
 def summary(found: Measurement) -> list[str]:
