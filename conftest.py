@@ -82,7 +82,6 @@ def _take_interrupts() -> None:
 @pytest.fixture(autouse=True, scope="module")
 def _cheap_garbage_collection() -> None:
     """Collect less often, and exempt the collected tests and the caches of earlier files."""
-    if hasattr(gc, "freeze"):  # not on PyPy
-        gc.collect()
-        gc.freeze()
-        gc.set_threshold(COLLECTED_OBJECTS)
+    gc.collect()
+    gc.freeze()
+    gc.set_threshold(COLLECTED_OBJECTS)

@@ -9,8 +9,6 @@ import pytest
 @pytest.hookimpl(wrapper=True)
 def pytest_collection():
     """Pause the garbage collector, because nearly all objects that are created here stay alive."""
-    if not hasattr(gc, "freeze"):  # PyPy has no reference counts, and would free nothing
-        return (yield)
     gc.disable()
     try:
         return (yield)

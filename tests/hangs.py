@@ -83,8 +83,7 @@ def _stacks() -> Iterator[tuple[str, list[tuple[FrameType, int]]]]:
         if ident != _thread.get_ident():
             yield f"Thread {names.get(ident, ident)}", list(traceback.walk_stack(frame))[::-1]
     # Only the garbage collector knows the tasks of all event loops in all threads.
-    if hasattr(gc, "unfreeze"):  # not on PyPy
-        gc.unfreeze()
+    gc.unfreeze()
     for task in gc.get_objects():
         if type(task) is trio.lowlevel.Task and getattr(task.coro, "cr_frame", None):
             yield f"Trio task {task.name}", list(task.iter_await_frames())

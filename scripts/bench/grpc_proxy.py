@@ -28,7 +28,6 @@ from tests.interop.proxy_process import running_proxy
 from trioetcd.wire.errors import EtcdError
 from trioetcd.wire.grpc.framing import frame
 from trioetcd.wire.pb import etcdserverpb as pb
-from trioetcd.wire.support.tasks import Catch
 
 SHAPES = ["put:1x1", "get:1x1", "put:16x16", "get:16x16", "watch:100x1", "watch:20x5"]
 
@@ -70,10 +69,12 @@ def measure(proxy: Server, shape: str, seconds: float) -> tuple[float, float] | 
     revision = revision_at(proxy)
     cpu, began = processor_seconds(proxy.pid), time.perf_counter()
     if kind == "watch":
-        with Catch(EtcdError) as failure:
+        done = None
+        try:
             done = trio.run(watch, proxy.client_port, int(connections), int(each))
-        if failure.caught:  # Go's proxy ends the stream of a client that lags
+        except* EtcdError:  # Go's proxy ends the stream of a client that lags
             print(f"{shape}: the proxy of {proxy.kind} has ended a watch")
+        if done is None:
             return None
         rate = done / (time.perf_counter() - began)
     else:

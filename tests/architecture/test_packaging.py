@@ -15,7 +15,6 @@ from tests.architecture.source import ROOT, statements, tree_of
 MAX_DEPENDENCIES = 22
 UNBOUNDED = {"trio", "protobuf", "pyOpenSSL"}  # they would hold other packages back
 OURS = {"trioetcd", "actors", "wire"}
-OF_PYPY = {"pypyjit"}  # in PyPy's standard library
 EXTRAS = PROJECT["optional-dependencies"]
 DEV_NEEDS = [*EXTRAS["dev"], *EXTRAS["docs"], *EXTRAS["tracing"], *EXTRAS["s3"]]
 
@@ -55,7 +54,7 @@ def test_every_package_that_the_source_imports_is_a_dependency():
     missing = set()
     for folder in sorted(OURS):
         for path in (ROOT / folder).rglob("*.py"):
-            for module in _imported(path) - OURS - OF_PYPY - sys.stdlib_module_names:
+            for module in _imported(path) - OURS - sys.stdlib_module_names:
                 if not named & {canonicalize_name(name) for name in providers.get(module, ())}:
                     missing.add((module, path.relative_to(ROOT).as_posix()))
     # the fixtures are a plugin of pytest, which alone loads them

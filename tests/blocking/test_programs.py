@@ -150,7 +150,7 @@ def test_a_client_opened_before_a_fork_works_in_the_child(program):
     printed = program(
         """
 import warnings
-warnings.simplefilter("ignore")  # newer Pythons warn of forks beside threads
+warnings.simplefilter("ignore")  # Python warns of forks beside threads
 
 def child():
     pid = os.fork()

@@ -9,7 +9,6 @@ import sys
 import pytest
 
 from tests.architecture.source import ROOT
-from trioetcd.cli import main as commands
 from trioetcd.cli.main import main
 from trioetcd.wire.version import ETCD_VERSION
 
@@ -125,10 +124,3 @@ def test_streams_that_are_full_or_closed_leave_no_traceback(
     line = f'"{sys.executable}" -m trioetcd {command} {redirected}'
     done = subprocess.run(line, shell=True, stdout=subprocess.DEVNULL, stderr=subprocess.PIPE)
     assert (done.returncode, done.stderr) == (status, said)
-
-
-def test_for_a_member_pypy_counts_all_runs_of_its_code(monkeypatch: pytest.MonkeyPatch):
-    options: list[str] = []
-    monkeypatch.setattr(commands, "set_compiler", options.append)
-    assert main(["serve", "--version"]) == 0
-    assert options[-1] == "decay=0"

@@ -58,7 +58,7 @@ async def check_async_block(block, statement: str) -> None:
     with pytest.raises(TypeError, match="await"):
         await block
     assert not inspect.isawaitable(block)
-    with pytest.raises(TypeError, match="async with"), block:  # from 3.14 on, Python says so
+    with pytest.raises(TypeError, match="async with"), block:
         pass
     assert not isinstance(block, AbstractContextManager)
     assert not hasattr(block, "__enter__")

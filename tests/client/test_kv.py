@@ -1,8 +1,5 @@
 """Keys, ranges and transactions, on every server."""
 
-import gc
-import sys
-
 import pytest
 import trio
 
@@ -74,8 +71,6 @@ async def test_a_loop_that_is_left_early_leaves_nothing_open(client):
     async for batch in client.watch("p/0001", start_revision=1):
         assert len(batch.events) == 1
         break
-    if sys.implementation.name == "pypy":
-        gc.collect()
     [channel] = client._endpoints.channels
     await until(lambda: channel.open_calls == 0, 2)  # on a slow machine, a probe may be open
 

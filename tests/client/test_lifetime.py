@@ -123,7 +123,7 @@ async def test_the_cache_of_a_member_without_a_leader_is_out_of_touch(autojump_c
 FORKS = """
 import asyncio, dataclasses, os, queue, sys, threading, traceback, warnings
 from trioetcd import aio, blocking
-warnings.simplefilter("ignore")  # newer Pythons warn of forks with threads
+warnings.simplefilter("ignore")  # Python warns of forks with threads
 
 @dataclasses.dataclass
 class Config:

@@ -66,7 +66,7 @@ def code_with(bug: str) -> CodeType:
     source = textwrap.dedent(inspect.getsource(function))
     assert source.count(old) == 1
     module = compile(source.replace(old, new), bug, "exec")
-    # From Python 3.14 on, the code of the annotations comes before that of the function.
+    # The code of the annotations comes before that of the function.
     return [one for one in module.co_consts if isinstance(one, CodeType)][-1]
 
 

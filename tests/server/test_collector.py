@@ -1,24 +1,13 @@
 """Python's garbage collector in a member's process."""
 
 import gc
-from types import SimpleNamespace
 
 import pytest
 
 from trioetcd import open_node
 from trioetcd.actors.mvcc.store import Store
 from trioetcd.server.config.node_settings import NodeSettings
-from trioetcd.server.memory import spare_collector, without_collections
-
-ON_PYPY = hasattr(gc, "hooks")  # there the collector frees all memory
-
-
-def test_pypys_collector_calls_nothing_of_ours(monkeypatch: pytest.MonkeyPatch):
-    """Or PyPy's compiler fails, and the member with it."""
-    hooks = SimpleNamespace()
-    monkeypatch.setattr(gc, "hooks", hooks, raising=False)
-    spare_collector()
-    assert vars(hooks) == {}
+from trioetcd.server.memory import without_collections
 
 
 async def test_no_collection_begins_while_a_member_reads_its_keys(monkeypatch: pytest.MonkeyPatch):
@@ -33,7 +22,7 @@ async def test_no_collection_begins_while_a_member_reads_its_keys(monkeypatch: p
     monkeypatch.setattr(Store, "restore", restore_and_note)
     async with open_node(NodeSettings()):
         assert gc.isenabled()
-    assert was_enabled == [ON_PYPY]
+    assert was_enabled == [False]
 
 
 def test_a_program_that_collects_by_itself_keeps_doing_so():

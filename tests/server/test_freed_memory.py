@@ -25,7 +25,6 @@ print(pages() - before)
 
 
 @pytest.mark.skipif(platform.libc_ver()[0] != "glibc", reason="other C libraries decide otherwise")
-@pytest.mark.skipif(sys.implementation.name != "cpython", reason="PyPy has a heap of its own")
 def test_copies_of_values_use_the_memory_of_earlier_ones():
     ended = subprocess.run([sys.executable, "-c", COPY_VALUES], capture_output=True, check=True)
     assert int(ended.stdout) < 2 * 20 * 17  # those of the first copies, and some others
@@ -62,7 +61,6 @@ trio.run(main, clock=trio.testing.MockClock(autojump_threshold=0))
 
 @pytest.mark.slow
 @pytest.mark.skipif(platform.libc_ver()[0] != "glibc", reason="other C libraries decide otherwise")
-@pytest.mark.skipif(sys.implementation.name != "cpython", reason="PyPy has a heap of its own")
 @pytest.mark.parametrize(("counted", "seconds"), [(200 << 20, 9), (0, 11)])
 def test_freed_memory_returns_to_the_system_and_that_of_responses_sooner(counted, seconds):
     command = [sys.executable, "-c", DROP_RESPONSES, str(counted), str(seconds)]

@@ -256,9 +256,6 @@ def run_cluster(
 @contextmanager
 def rare_collections() -> Iterator[None]:
     """Spend less time on the garbage collector, as `serve` does."""
-    if not hasattr(gc, "set_threshold"):  # PyPy
-        yield
-        return
     usual = gc.get_threshold()
     gc.set_threshold(COLLECTED_OBJECTS)
     try:

@@ -30,7 +30,7 @@ from trioetcd.client.transport.lifetime import Lifetime
 from trioetcd.client.value_stream import open_values
 from trioetcd.process.interrupts import Undisturbed
 from trioetcd.wire.support.tasks import is_in_trio
-from trioetcd.wire.support.unentered import AsyncUnentered, UnenteredCollection, Usage, usage_of
+from trioetcd.wire.support.unentered import Unentered, UnenteredCollection, Usage, usage_of
 
 
 class Block:
@@ -116,7 +116,7 @@ class Block:
         self._held.update()
 
 
-class ValueBlock(Block, AsyncUnentered):
+class ValueBlock(Block, Unentered):
     """A block as the program gets it.  Its value is another object, such as a lease."""
 
     def __init__(

@@ -6,5 +6,5 @@ from threading import Thread
 
 
 def start_thread(name: str, function: Callable[..., object], *arguments: object) -> None:
-    """Start a thread outside the caller's blocks, which it may inherit from Python 3.14 on."""
+    """Start a thread outside the caller's blocks, which it may otherwise inherit."""
     Thread(target=Context().run, args=(function, *arguments), name=name, daemon=True).start()

@@ -38,10 +38,6 @@ PROXIES = ("gateway", "grpc-proxy")
 PROGRAMS = ("serve", *PROXIES, "ctl", "util", "manual")
 MISUSED = FAILED = 1  # exit status, as in cobra
 
-# For PyPy's compiler.  It counts how often code runs, and lowers the counts with each collection of
-# young objects, about every hundred requests.  What runs once per request would be compiled late.
-NO_DECAY = "decay=0"
-
 
 def main(arguments: Sequence[str] | None = None, name: str = "trioetcd") -> int:
     """Run a command and return its exit status.
@@ -125,7 +121,6 @@ def _start(command: str, arguments: Sequence[str], program: str) -> int:
         with loading():
             from trioetcd.cli.serve.main import serve
 
-        set_compiler(NO_DECAY)
         return serve(arguments, program)
     function = command.replace("-", "_")
     module = f"proxies.{function}" if command in PROXIES else f"{command}.main"
@@ -138,23 +133,11 @@ def _start(command: str, arguments: Sequence[str], program: str) -> int:
 def loading() -> Iterator[None]:
     """Import without garbage collection, which would go through all modules again and again.
 
-    What is imported stays, so later collections leave it out, too.  PyPy compiles nothing
-    meanwhile, since most of this code runs once.
+    What is imported stays, so later collections leave it out, too.
     """
     gc.disable()
-    set_compiler("off")
     try:
         yield
     finally:
-        set_compiler("default")
-        if hasattr(gc, "freeze"):  # not on PyPy
-            gc.freeze()
+        gc.freeze()
         gc.enable()
-
-
-def set_compiler(option: str) -> None:
-    """Set an option of PyPy's compiler; see `pypy3 --jit help`."""
-    if sys.implementation.name == "pypy":
-        import pypyjit
-
-        pypyjit.set_param(option)

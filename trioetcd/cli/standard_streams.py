@@ -52,10 +52,9 @@ def write_whole(stream: BinaryIO, data: bytes) -> None:
 def ensure_utf8() -> None:
     """Restart Python in UTF-8 mode if it decodes arguments otherwise, which would change keys.
 
-    Only old locales and PYTHONUTF8=0 need this.  PyPy calls its encoding utf-8 even then.
+    Only old locales and PYTHONUTF8=0 need this.
     """
-    is_pypy = sys.implementation.name == "pypy"
-    if sys.getfilesystemencoding() != "utf-8" or (is_pypy and not sys.flags.utf8_mode):
+    if sys.getfilesystemencoding() != "utf-8":
         os.execv(sys.executable, [sys.executable, "-X", "utf8", *sys.orig_argv[1:]])
 
 

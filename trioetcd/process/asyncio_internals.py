@@ -8,9 +8,8 @@ Source: CPython Lib/asyncio/tasks.py, taskgroups.py, Objects/genobject.c (gen_tr
 import asyncio
 import gc
 import os
-import sys
 from collections.abc import Callable, Iterator
-from types import AsyncGeneratorType, CoroutineType, FrameType, GeneratorType
+from types import AsyncGeneratorType, CoroutineType, GeneratorType
 from typing import Any
 
 _AWAITED: dict[type, str] = {
@@ -74,7 +73,7 @@ class CancelRecorder:
         return self._cancel(msg)
 
     def _is_from_inner_group(self) -> bool:
-        """Before Python 3.13, a TaskGroup that fails while it exits leaves its task cancelled."""
+        """A TaskGroup that fails cancels its own task, and takes that back when it exits."""
         for one in _asyncios_variables(self._task):
             is_new_group = isinstance(one, asyncio.TaskGroup) and one is not self._failed_group
             if is_new_group and getattr(one, "_parent_cancel_requested", False):
@@ -105,9 +104,7 @@ def _asyncios_variables(task: asyncio.Task[Any]) -> Iterator[object]:
 def _references_of(coroutine: object) -> tuple[list[object], list[object]]:
     """A coroutine's variables, and a list that contains the exception it handles, if any."""
     found = gc.get_referents(coroutine)
-    if sys.implementation.name == "cpython":
-        return found, found[-1:]
-    return gc.get_referents(*(one for one in found if isinstance(one, FrameType))), found
+    return found, found[-1:]
 
 
 def _coroutines_of(task: asyncio.Task[Any]) -> Iterator[object]:

@@ -14,9 +14,9 @@ _Buffer = ctypes.c_size_t * 64  # larger than any system's `struct sigaction`
 
 
 def _find_sigaction() -> Callable[..., int] | None:
-    library = getattr(ctypes, "PyDLL", ctypes.CDLL)  # the former keeps the GIL; PyPy lacks it
     try:
-        function: Callable[..., int] = library(None, use_errno=True).sigaction
+        library = ctypes.PyDLL(None, use_errno=True)  # unlike `CDLL`, it keeps the GIL
+        function: Callable[..., int] = library.sigaction
     except OSError, TypeError, AttributeError:  # on Windows, or in a static executable
         return None
     return function

@@ -5,19 +5,13 @@ it is still installed itself.  The handler cancels a task, and raises KeyboardIn
 Ctrl-C.  So the asyncio client replaces it while it works on Trio's state.
 """
 
-import sys
-from signal import SIGINT, raise_signal
+from signal import SIGINT, getsignal, raise_signal, signal
 from threading import current_thread, main_thread
 from types import FrameType
 from typing import Any, ClassVar, Self
 
 from trioetcd.process import signals
 from trioetcd.process.c_handlers import SignalAction, handler_address
-
-if sys.version_info >= (3, 13):
-    from signal import getsignal, signal
-else:  # faster than `signal.signal`, which wraps it
-    from _signal import getsignal, signal  # type: ignore[import-not-found]
 
 
 class Undisturbed:

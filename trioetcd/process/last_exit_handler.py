@@ -11,8 +11,7 @@ from collections.abc import Callable
 
 
 def register_last(function: Callable[[], None]) -> None:
-    """Without reference counting, as on PyPy, the function is an ordinary handler."""
-    atexit.register(_Finalized(function) if sys.implementation.name == "cpython" else function)
+    atexit.register(_Finalized(function))
 
 
 class _Finalized:

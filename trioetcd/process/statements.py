@@ -7,8 +7,8 @@ asks it regularly.  The answer is one of these:
 
     running     The statement has begun, and has not been left.
     ended       The statement has been left, whether or not `__exit__` has run.
-    untracked   There is no way to tell, so `has_ended` stays false.  That is the case on PyPy, and
-                if code such as `ExitStack` calls `__enter__` itself, to keep the block open.
+    untracked   There is no way to tell, so `has_ended` stays false.  That is the case if code such
+                as `ExitStack` calls `__enter__` itself, to keep the block open.
 
 The end shows in the lifetime of an object, which needs CPython's reference counting:
 
@@ -31,14 +31,13 @@ from functools import partial
 from types import FrameType
 from typing import Any, cast
 
-WITH_INSTRUCTIONS = ("BEFORE_WITH", "LOAD_SPECIAL")  # before Python 3.14, and since then
 _latest = threading.local()  # its attribute `exit` carries the weak reference from step 1 to step 2
 
 
 class _State(Enum):
     """What is known of a statement.  The only change is from RUNNING to ENDED."""
 
-    UNTRACKED = auto()  # no `with` statement has entered the manager, or this is PyPy
+    UNTRACKED = auto()  # no `with` statement has entered the manager
     RUNNING = auto()  # the statement still holds the `__exit__` that it has looked up
     ENDED = auto()  # that object has been freed
 
@@ -72,7 +71,7 @@ def _take_latest_exit(manager: object) -> weakref.ref[Any] | None:
 
 def tracked_exit[F: Callable[..., Any]](method: F) -> F:
     """Decorate the `__exit__` of a context manager that uses `Statement`."""
-    return cast("F", _TrackedExit(method)) if sys.implementation.name == "cpython" else method
+    return cast("F", _TrackedExit(method))
 
 
 class _TrackedExit:
@@ -95,7 +94,7 @@ def _is_beginning_a_statement(frame: FrameType | None) -> bool:
     """Whether the frame is at the instruction with which `with` looks up `__exit__`."""
     if frame is None:
         return False
-    return dis.opname[frame.f_code.co_code[frame.f_lasti]] in WITH_INSTRUCTIONS
+    return dis.opname[frame.f_code.co_code[frame.f_lasti]] == "LOAD_SPECIAL"
 
 
 def calling_frame() -> FrameType:

@@ -22,11 +22,7 @@ def spare_collector() -> None:
     """Exclude all present objects from garbage collection, and make full collections rare.
 
     For processes that only run a member; objects created during recovery live as long as it does.
-    PyPy's collector works in short steps by itself.  They are not counted: with functions in
-    `gc.hooks`, PyPy 7.3.19 crashes after some minutes with an AssertionError in its JIT.
     """
-    if hasattr(gc, "hooks"):
-        return
     gc.collect()
     gc.freeze()
     gc.set_threshold(*COLLECTOR_THRESHOLDS)
@@ -39,9 +35,8 @@ def without_collections() -> Iterator[None]:
 
     Python begins a full collection when the objects it has to examine have grown by a quarter.
     Key records are not tracked, yet every full collection traverses the index that holds them.
-    PyPy's collector frees all memory, not only cycles, so it keeps running.
     """
-    is_paused = gc.isenabled() and not hasattr(gc, "hooks")
+    is_paused = gc.isenabled()
     if is_paused:
         gc.disable()
     try:

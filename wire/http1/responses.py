@@ -122,7 +122,7 @@ def _lines(version: bytes, status: int, phrase: str, headers: _Headers) -> bytes
 
 def phrase_of(status: int) -> str:
     if status == HTTPStatus.REQUEST_ENTITY_TOO_LARGE:
-        return "Request Entity Too Large"  # as Go says; Python 3.13 has another name
+        return "Request Entity Too Large"  # as Go says; Python has another name
     try:
         return HTTPStatus(status).phrase
     except ValueError:

@@ -33,7 +33,6 @@ from trioetcd.wire.http1.uploads import Uploads
 from trioetcd.wire.net.network import Peer
 from trioetcd.wire.net.streams import Receive, WaitReadable, end_and_drain, receiver_of
 from trioetcd.wire.support.log import Log
-from trioetcd.wire.support.tasks import Catch
 from trioetcd.wire.websocket import VERSION, WebSocket, WebSocketHandler, acceptance
 
 BODY_BYTES = 8 << 20  # of one request
@@ -153,11 +152,13 @@ class _Connection:
             )
             nursery.start_soon(self._end_when_draining)
             nursery.start_soon(self._run_timer)
-            with Catch(_GONE), self._serving:
-                try:
+            try:
+                with self._serving:
                     await self._serve(answers_other_protocols)
-                finally:
-                    self._backlog.end()
+            except* _GONE:
+                pass
+            finally:
+                self._backlog.end()
             await self._turn()
             nursery.cancel_scope.cancel()
 
@@ -340,14 +341,15 @@ class _Connection:
         self, request: HTTPRequest, stream_body: Callable[[BodySender], Awaitable[None]]
     ) -> bool:
         """Send a streamed response; False if the handler has failed, or the client has gone."""
-        defect, gone = Catch(Exception), Catch(_GONE)
+        is_complete = False
         try:
-            with defect, gone:
-                await stream_body(self._writer)
-        finally:
-            if defect.caught:
-                self._log.error("handler failed", path=request.path, error=defect.caught)
-        return not (defect.caught or gone.caught)
+            await stream_body(self._writer)
+            is_complete = True
+        except* _GONE:
+            pass
+        except* Exception as defects:
+            self._log.error("handler failed", path=request.path, error=repr(defects.exceptions[0]))
+        return is_complete
 
     async def _refuse(self, request: HTTPRequest) -> None:
         """Refuse a request whose body is too large, without buffering the body."""

@@ -25,7 +25,6 @@ async def getaddrinfo(host: str, port: int | None = None) -> Sequence[tuple[Any,
 
 async def name_of(address: str) -> str:
     """Return the name of an IP address.  Raises OSError."""
-    # Not `getnameinfo`: CPython 3.11 holds the GIL in it, so slow DNS would stop all threads.
     name, _, _ = await _on_thread(lambda: socket.gethostbyaddr(address))
     return name
 

@@ -6,7 +6,6 @@ tries that first; `receiver_of` reads without futile system calls.
 """
 
 import operator
-import sys
 from abc import abstractmethod
 from collections.abc import Awaitable, Callable, Iterator
 from contextlib import contextmanager, suppress
@@ -20,8 +19,6 @@ from trioetcd.wire.net.network import acknowledged_by
 from trioetcd.wire.support.portability import os_sockets
 from trioetcd.wire.support.portability.os_sockets import real_os
 
-IS_PYPY = sys.implementation.name == "pypy"
-SHORT_BYTES = 8192  # that `read_in_parts` reads first: most requests are shorter
 WHOLE_BYTES = 16384  # sent in one `send_all` to any stream
 PIECE_BYTES = 4096  # of longer data, to a stream that does not count what the peer has received
 LINGER_SECONDS = 1.0  # for the peer to close its half; grpc-go's value
@@ -232,7 +229,7 @@ def socket_input(stream: trio.abc.Stream) -> SocketInput | None:
     """Like `input_of`, for a stream without TLS."""
     if not isinstance(stream, trio.SocketStream) or not os_sockets.SOCKETS_ARE_FILES:
         return None
-    fileno, read = stream.socket.fileno, read_in_parts if IS_PYPY else real_os.read
+    fileno, read = stream.socket.fileno, real_os.read
 
     def read_now(limit: int) -> bytes | None:
         try:
@@ -247,18 +244,6 @@ def socket_input(stream: trio.abc.Stream) -> SocketInput | None:
 
 def _nothing_ahead() -> None:
     """A socket without TLS buffers no input."""
-
-
-def read_in_parts(descriptor: int, limit: int) -> bytes:
-    """Like `os.read`, which on PyPy allocates `limit` bytes even if only a few have arrived.
-
-    With 64 KiB for each request, the garbage collector would have to run after every few dozen.
-    """
-    data = real_os.read(descriptor, min(limit, SHORT_BYTES))
-    if len(data) == SHORT_BYTES < limit:
-        with suppress(OSError):  # there is no more, or the next call raises the error
-            data += real_os.read(descriptor, limit - SHORT_BYTES)
-    return data
 
 
 async def end_and_drain(stream: trio.abc.Stream, seconds: float = LINGER_SECONDS) -> None:

@@ -23,15 +23,13 @@ def parse[M: Message](kind: type[M], data: bytes) -> M:
     """
     try:
         return kind.FromString(data)
-    except DecodeError as error:
-        refusal = str(error)  # more detailed than that of `_fill`
-    # Outside the handler, because PyPy fails to chain exceptions when the stack is full.
-    message = kind()
-    try:
-        _fill(message, data)
-    except DecodeError, RecursionError:
-        raise DecodeError(refusal) from None
-    return message
+    except DecodeError as refusal:  # more detailed than that of `_fill`
+        message = kind()
+        try:
+            _fill(message, data)
+        except DecodeError, RecursionError:
+            raise refusal from None
+        return message
 
 
 def text_of(data: bytes) -> str:

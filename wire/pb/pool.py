@@ -4,7 +4,8 @@ A program that embeds a node may import another etcd client, and that client reg
 `rpc.proto` in protobuf's default pool.  In a pool of our own the two cannot collide.
 
 This is the adapter for protobuf: no other module uses its private attributes.  They are needed only
-with its pure-Python parser, for which pyproject.toml has an upper bound where it is the only one.
+with its pure-Python parser, which a program gets if it also uses python-etcd3, or if its platform
+has no wheel of protobuf.
 """
 
 import warnings
@@ -18,7 +19,7 @@ from google.protobuf.message import DecodeError
 
 from trioetcd.wire.pb.descriptors import FILES
 
-IS_PURE_PYTHON = api_implementation.Type() == "python"  # protobuf's parser, as on PyPy
+IS_PURE_PYTHON = api_implementation.Type() == "python"
 
 POOL = descriptor_pool.DescriptorPool()
 for _file in FILES:
@@ -55,8 +56,8 @@ def word_of(kind: EnumDescriptor | None, value: int) -> str:
     return str(value) if known is None else str(known.name)
 
 
-# -- protobuf's pure-Python parser, which PyPy uses, is patched to read messages as the C parser
-# does: members on PyPy and on CPython apply the same log entries, and must decode them alike.
+# -- protobuf's pure-Python parser is patched to read messages as the C parser does: members with
+# either parser apply the same log entries, and must decode them alike.
 
 
 MAX_TAG_BYTES = 5  # of a field's tag, which is a varint of 32 bits

@@ -20,7 +20,6 @@ from trioetcd.wire.port.io_loop import poller_for
 from trioetcd.wire.port.lifecycle import ConnectionLifecycle, close
 from trioetcd.wire.support.log import Log
 from trioetcd.wire.support.portability import os_processes, os_sockets
-from trioetcd.wire.support.tasks import Catch
 from trioetcd.wire.tls.errors import PeerRefused, handshake_words
 from trioetcd.wire.tls.factory import ServerTLS
 from trioetcd.wire.tls.stream import TLSStream
@@ -182,21 +181,23 @@ class Port:
 
     async def _serve_contained(self, stream: trio.abc.Stream, scope: trio.CancelScope) -> None:
         """Serve one connection, and keep its errors from all others."""
-        defect = Catch(Exception)
-        gone = Catch((OSError, trio.BrokenResourceError, trio.ClosedResourceError))
         try:
-            with defect, gone:
-                opened = await self._open(stream, scope)
-                if opened is None:
-                    await self.lifecycle.turn()
-                else:
-                    await opened.serve(opened.stream, opened.peer, opened.initial, self.lifecycle)
-            if gone.caught:
+            if not await self._open_and_serve(stream, scope):
                 await self.lifecycle.turn()
+        except* Exception as defects:
+            self._log.error("connection failed", error=repr(defects.exceptions[0]))
         finally:
-            if defect.caught:
-                self._log.error("connection failed", error=defect.caught)
             await close(stream)
+
+    async def _open_and_serve(self, stream: trio.abc.Stream, scope: trio.CancelScope) -> bool:
+        """Returns False if the connection has closed before it was open, or has broken."""
+        try:
+            if opened := await self._open(stream, scope):
+                await opened.serve(opened.stream, opened.peer, opened.initial, self.lifecycle)
+                return True
+        except* OSError, trio.BrokenResourceError, trio.ClosedResourceError:
+            pass
+        return False
 
     async def _open(self, stream: trio.abc.Stream, scope: trio.CancelScope) -> Opened | None:
         """Identify peer and protocol; None if the connection closes first."""

@@ -78,17 +78,8 @@ async def _hold(scope: trio.CancelScope, opened: trio.MemorySendChannel[trio.Nur
             await trio.sleep_forever()
 
 
-# -- A replacement for `except*`, for PyPy.
-#
-# PyPy 7.3.19 raises AssertionError when `except*` leaves something that is no Exception, such as
-# the Cancelled of several tasks.
-
-
-type Kinds = type[BaseException] | tuple[type[BaseException], ...]
-
-
 def split(
-    error: BaseException | None, kinds: Kinds
+    error: BaseException | None, kinds: type[BaseException] | tuple[type[BaseException], ...]
 ) -> tuple[BaseExceptionGroup[Any] | None, BaseException | None]:
     """Split into a group of the errors of these kinds, and the rest; None for an empty part."""
     if isinstance(error, BaseExceptionGroup):
@@ -96,33 +87,6 @@ def split(
     if isinstance(error, kinds):
         return BaseExceptionGroup("", [error]), None
     return None, error
-
-
-class Catch:
-    """Like `except* kinds`, as a context manager.  It keeps no exception.
-
-    One that a variable holds forms a cycle with its traceback.  That keeps all data of the failed
-    functions, such as a response, until a full collection, and those are rare.
-    """
-
-    def __init__(self, kinds: Kinds) -> None:
-        self._kinds = kinds
-        self.caught = ""  # the `repr` of the first error, if there was any
-
-    def __enter__(self) -> Catch:
-        return self
-
-    def __exit__(self, kind: object, error: BaseException | None, traceback: object) -> bool:
-        matched, rest = split(error, self._kinds)
-        if matched is None:
-            return False
-        self.caught = repr(matched.exceptions[0])
-        try:
-            if rest is not None:
-                raise rest from None
-        finally:
-            del error, matched, rest
-        return True
 
 
 async def checkpoint_if_late() -> None:

@@ -1,7 +1,7 @@
 """Errors for a program that uses a context manager in place of its value, in all three clients.
 
-Python's own errors for `client.cache("a").get("b")` or `with open_client(url)` name a class that
-the programmer has never seen.  These have the same types, and show the statement that is missing.
+Python's own error for `client.cache("a").get("b")` names a class that the programmer has never
+seen.  These errors have the same types, and show the statement that is missing.
 """
 
 from collections.abc import Callable
@@ -22,12 +22,12 @@ class Usage(NamedTuple):
         return cls(f"`{call}`", f"{call} as {name}", alternative)
 
 
-class NeedsAsyncWith(TypeError, AttributeError):
-    """Python raises TypeError for a wrong `with`, and `hasattr` expects AttributeError."""
-
-
 class Unentered:
-    """Base class of the context managers whose value is another object."""
+    """Base class of the context managers whose value is another object.
+
+    `await` gets Python's own error: with an `__await__` that raises, programs that await whatever
+    is awaitable would fail.
+    """
 
     _usage: Usage
     _keyword = "async with"
@@ -48,21 +48,6 @@ class Unentered:
             raise AttributeError(self._advice(f"has no attribute {name!r}"))
 
 
-class AsyncUnentered(Unentered):
-    """The same for Trio and asyncio, where a plain `with` is a mistake too.
-
-    `await` gets Python's own error: with an `__await__` that raises, programs that await whatever
-    is awaitable would fail.
-    """
-
-    if not TYPE_CHECKING:
-
-        @property
-        def __enter__(self) -> NoReturn:
-            """Not a method, so that frameworks do not take this for a blocking context manager."""
-            raise NeedsAsyncWith(self._advice("needs `async`"))
-
-
 class UnenteredCollection(Unentered):
     """For a context manager whose value may be a cache."""
 
@@ -77,8 +62,8 @@ class UnenteredCollection(Unentered):
             return True
 
 
-class ExplainedBlock(AsyncUnentered):
-    """A context manager from `contextlib`, with the errors of `AsyncUnentered`."""
+class ExplainedBlock(Unentered):
+    """A context manager from `contextlib`, with the errors of `Unentered`."""
 
     def __init__(self, usage: Usage, manager: Any) -> None:
         self._usage = usage

@@ -1,6 +1,5 @@
 """The backend's actor: when it commits, and that it commits everything before it stops."""
 
-import sys
 from collections.abc import Callable
 from contextlib import nullcontext
 from functools import partial
@@ -90,7 +89,6 @@ class Freed(bytes):
 
 
 @pytest.mark.slow
-@pytest.mark.skipif(sys.implementation.name == "pypy", reason="PyPy counts no references")
 async def test_rows_of_a_large_commit_are_freed_in_slices():
     """Freeing a million rows in one step would stop the event loop for a tenth of a second."""
     rows = 10 * FREED_ROWS

@@ -124,9 +124,6 @@ def test_a_map_grows_by_the_address_space_that_is_left(tmp_path: Path):
 
 
 @pytest.mark.slow
-@pytest.mark.skipif(
-    sys.implementation.name == "pypy", reason="PyPy itself needs more address space than is left"
-)
 def test_a_map_that_cannot_grow_is_kept(tmp_path: Path):
     refusal, end = run(GROW, tmp_path, 12)
     assert "the database cannot grow: no address space" in refusal

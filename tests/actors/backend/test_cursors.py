@@ -1,6 +1,6 @@
 """No cursor is left to garbage collection.
 
-py-lmdb for PyPy keeps each open cursor as long as its transaction, and the member's own read
+py-lmdb's build on CFFI keeps each open cursor as long as its transaction, and the member's own read
 transaction lasts until the next commit.
 """
 

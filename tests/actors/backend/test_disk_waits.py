@@ -17,7 +17,6 @@ from trioetcd.actors.backend.committer import LARGE_COMMIT_BYTES
 from trioetcd.actors.backend.lmdb_engine import LMDBEngine
 
 ROWS, VALUE_BYTES = 200, 100_000
-RUSAGE_THREAD = 1  # PyPy's `resource` lacks the name
 
 
 def filled(directory: Path) -> LMDBEngine:
@@ -38,7 +37,7 @@ def forget(path: Path) -> None:
 
 def waits() -> int:
     """How often this thread has waited for a page of a file."""
-    return resource.getrusage(RUSAGE_THREAD).ru_majflt
+    return resource.getrusage(resource.RUSAGE_THREAD).ru_majflt
 
 
 @pytest.mark.slow

@@ -162,7 +162,6 @@ class AsyncioHost(AsyncHost):
             runner.run(self._run_trials(aio.Block(open_store(), is_client=True), trials))
 
     async def _run(self, trial):
-        self._is_dropped = False
         self._task = asyncio.create_task(self._in_task(trial))
         await self._task
 
@@ -182,8 +181,6 @@ class AsyncioHost(AsyncHost):
 
     async def wrapped(self, step):
         await self._wrapper(step)
-        if self._wrapper is wait_for and sys.version_info < (3, 12):  # it drops cancellations
-            self._is_dropped |= "cancel" in self._trial.suffered
 
     def cancel(self):
         if self._canceller == "task.cancel":
@@ -201,7 +198,7 @@ class AsyncioHost(AsyncHost):
     def owes_cancellation(self, trial):
         if self._canceller == "anyio":  # as in Trio, and it spares a task that is about to run
             return "cancel" in trial.suffered and isinstance(trial.raised, asyncio.CancelledError)
-        return "cancel" in trial.suffered and not self._is_dropped
+        return "cancel" in trial.suffered
 
 
 class SoftLimit(RuntimeError):

@@ -311,7 +311,7 @@ def test_cleanup_that_cannot_be_seen_is_stopped_like_work(monkeypatch):
 
 @pytest.mark.slow
 @pytest.mark.parametrize("nesting", NESTINGS)
-@pytest.mark.parametrize("kind", ["uvloop"] + ["eager"] * hasattr(asyncio, "eager_task_factory"))
+@pytest.mark.parametrize("kind", ["uvloop", "eager"])
 def test_other_loops_and_tasks_refuse_work_and_allow_cleanup(etcd, kind, nesting):
     async def main():
         async def work():

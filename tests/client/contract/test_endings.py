@@ -3,7 +3,6 @@
 import asyncio
 import gc
 import signal
-import sys
 import threading
 import weakref
 from contextlib import ExitStack, nullcontext, suppress
@@ -24,7 +23,6 @@ from trioetcd.client.recipes.blocks import RequiredBlock
 from trioetcd.client.recipes.cache import Cache
 
 pytestmark = pytest.mark.slow
-needs_refcounts = pytest.mark.skipif(sys.implementation.name != "cpython", reason="needs CPython")
 
 
 @pytest.mark.parametrize("where", ["its Trio thread", "another Trio run", "a plain thread"])
@@ -67,7 +65,6 @@ def test_a_block_without_a_statement_stays_open(etcd_client, etcd, monkeypatch):
         assert [len(client.leases()) for _ in range(10)] == [6] * 10
 
 
-@needs_refcounts
 def test_the_warning_about_an_unused_block_has_no_points(caplog):
     blocks, lines = [RequiredBlock("a lock", nullcontext)], count()
     with LineTracer(lambda: next(lines)):
@@ -76,7 +73,6 @@ def test_the_warning_about_an_unused_block_has_no_points(caplog):
     assert next(lines) == 0
 
 
-@needs_refcounts
 @pytest.mark.parametrize("closes", [False, True])
 def test_a_clients_own_block_is_interrupted_at_every_line(etcd, closes, monkeypatch):
     def on_line():
@@ -151,7 +147,6 @@ def test_ctrl_c_under_asyncio_run_waits_for_the_end_of_trios_step(etcd):
     assert (seen, etcd.client.leases()) == (["the end of the step"], [])
 
 
-@needs_refcounts
 @pytest.mark.parametrize("has_neighbour", [False, True])
 def test_a_closed_asyncio_client_leaves_nothing(etcd, has_neighbour):
     class Request: ...

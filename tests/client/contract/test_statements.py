@@ -1,13 +1,8 @@
 """What counts as a `with` statement.  These tests are quick, so that they run on every Python."""
 
-import sys
 from contextlib import ExitStack
 
-import pytest
-
 from trioetcd.process.statements import Statement, tracked_exit
-
-pytestmark = pytest.mark.skipif(sys.implementation.name != "cpython", reason="needs CPython")
 
 
 class Manager:

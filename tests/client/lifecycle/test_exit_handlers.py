@@ -1,7 +1,5 @@
 """The blocking client works in `atexit` handlers, whenever they were registered."""
 
-import sys
-
 import pytest
 
 from tests.client.lifecycle.guarantees import check_exit_handlers
@@ -9,7 +7,6 @@ from tests.client.lifecycle.process import output_of
 
 pytestmark = [
     pytest.mark.realtime,
-    pytest.mark.skipif(sys.implementation.name != "cpython", reason="needs reference counting"),
 ]
 
 ONLY_IN_HANDLER = """

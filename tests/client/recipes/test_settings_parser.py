@@ -12,14 +12,23 @@ from datetime import UTC, date, datetime, time, timedelta
 from decimal import Decimal
 from ipaddress import IPv4Address
 from pathlib import Path
-from typing import Annotated, Any, Generic, Literal, NamedTuple, NewType, NotRequired, TypeVar
+from typing import (
+    Annotated,
+    Any,
+    Generic,
+    Literal,
+    NamedTuple,
+    NewType,
+    NotRequired,
+    TypedDict,
+    TypeVar,
+)
 from uuid import UUID
 
 import pydantic
 import pydantic_settings
 import pytest
 from pydantic import AliasChoices, AliasPath, BaseModel, Field
-from typing_extensions import TypedDict
 
 from tests.client.recipes.settings_models import (
     MAKERS,

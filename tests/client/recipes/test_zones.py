@@ -3,11 +3,11 @@
 from datetime import datetime, timedelta, tzinfo
 
 import pytest
+from dateutil import tz
 
 from trioetcd.client.recipes.schedule.times import Times
 from trioetcd.client.recipes.schedule.timetable import MINUTE, timetable
 
-tz = pytest.importorskip("dateutil.tz")  # it comes with freezegun, which the run on PyPy lacks
 HOUR = 60 * MINUTE
 
 

@@ -243,15 +243,11 @@ def open_files() -> set[str]:
     return found
 
 
-def frozen_objects() -> int:
-    return gc.get_freeze_count() if hasattr(gc, "freeze") else 0  # PyPy freezes none
-
-
 @pytest.mark.slow
 async def test_it_leaves_no_task_thread_or_file(tmp_path: Path):
     async with open_node(NodeSettings(data_dir=tmp_path / "first")):
         pass  # what is made once a process is made
-    frozen, tasks = frozen_objects(), trio.lowlevel.current_statistics().tasks_living
+    frozen, tasks = gc.get_freeze_count(), trio.lowlevel.current_statistics().tasks_living
     threads, files = set(threading.enumerate()), open_files()
     socket = f"unix://{tmp_path}/node.sock"
     settings = NodeSettings(data_dir=tmp_path / "second")
@@ -264,7 +260,7 @@ async def test_it_leaves_no_task_thread_or_file(tmp_path: Path):
     assert {one for one in threading.enumerate() if "trio" not in one.name.lower()} <= threads
     assert open_files() <= files
     assert not (tmp_path / "node.sock").exists()
-    assert frozen_objects() <= frozen  # what the process froze before may go
+    assert gc.get_freeze_count() <= frozen  # what the process froze before may go
 
 
 OTHER_CLIENT = """

@@ -1,6 +1,5 @@
 """The entries that a member reads at startup do not stay in its memory."""
 
-import sys
 import tracemalloc
 from pathlib import Path
 
@@ -12,7 +11,6 @@ from trioetcd.actors.wal import reader
 VALUE_BYTES, PUTS = 100_000, 150
 
 
-@pytest.mark.skipif(sys.implementation.name != "cpython", reason="needs tracemalloc")
 @pytest.mark.slow
 async def test_applied_entries_are_not_loaded(tmp_path: Path, monkeypatch: pytest.MonkeyPatch):
     """The log is as earlier releases leave it: much data, and no snapshot."""
@@ -33,7 +31,6 @@ async def test_applied_entries_are_not_loaded(tmp_path: Path, monkeypatch: pytes
 
 
 @pytest.mark.slow
-@pytest.mark.skipif(sys.implementation.name != "cpython", reason="needs tracemalloc")
 async def test_entries_are_freed_when_raft_drops_them(tmp_path: Path):
     settings = NodeSettings(data_dir=tmp_path, fsync=False)
     async with open_node(settings) as node, node.client() as client:

@@ -1,6 +1,5 @@
 """A response whose client has gone is freed at once: full collections are rare in a member."""
 
-import gc
 import weakref
 
 import pytest
@@ -11,8 +10,6 @@ from trioetcd.server.memory import without_collections
 from trioetcd.wire.http import HTTPRequest, HTTPResponse
 from trioetcd.wire.http1.server import serve_http1
 from trioetcd.wire.support.log import NullLog
-
-pytestmark = pytest.mark.skipif(hasattr(gc, "hooks"), reason="PyPy counts no references")
 
 UPGRADE = (
     b"Upgrade: websocket\r\nConnection: Upgrade\r\nSec-WebSocket-Version: 13\r\n"

@@ -4,8 +4,6 @@ import os
 import subprocess
 import sys
 
-import pytest
-
 from tests.architecture.source import ROOT
 
 READ = """
@@ -39,7 +37,6 @@ def read(implementation: str) -> list[str]:
     ).stdout.splitlines()
 
 
-@pytest.mark.skipif(sys.implementation.name == "pypy", reason="PyPy has only the one in Python")
 def test_both_parsers_read_the_same():
     found = read("python")
     assert found == read("upb")

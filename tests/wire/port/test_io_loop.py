@@ -1,6 +1,5 @@
 """The I/O loop of a port, with each poller: batches, pauses, errors and output."""
 
-import gc
 import socket
 import sys
 import weakref
@@ -85,7 +84,6 @@ async def send(recorders: list[Recorder], *chunks: bytes) -> None:
     await trio.testing.wait_all_tasks_blocked()
 
 
-@pytest.mark.skipif(hasattr(gc, "hooks"), reason="PyPy counts no references")
 async def test_an_error_leaves_no_receiver_to_the_garbage_collector(loop, autojump_clock):
     async with connected(loop, 2) as (recorders, _):
         await send(recorders, b"fail")

@@ -38,7 +38,7 @@ async def test_its_tasks_outlive_a_cancelled_block():
     assert heard == ["given back"]
 
 
-# -- Errors of several tasks, sorted as `except*` does.
+# -- Errors of several tasks, split by their kinds.
 
 
 def test_what_is_no_exception_is_left_as_it_is():

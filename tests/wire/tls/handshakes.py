@@ -86,5 +86,5 @@ async def refusal(
 async def greet(stream: Client) -> None:
     """With TLS 1.3 a client finishes before it is verified, and learns of a rejection later."""
     await stream.do_handshake()
-    if not await stream.receive_some(1):  # Python 3.11.2 mistakes the disconnect for a clean close
+    if not await stream.receive_some(1):
         raise trio.BrokenResourceError("closed without a greeting")

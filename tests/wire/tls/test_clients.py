@@ -61,7 +61,7 @@ async def test_a_client_without_a_certificate_receives_the_alert_after_it_has_se
     """With TLS 1.3 its requests are on their way before its certificate is verified."""
     authority, log = Authority(tmp_path), LinesLog()
     context = ssl.create_default_context(cafile=authority.ca_file)
-    context.verify_flags &= ~ssl.VERIFY_X509_STRICT  # Python 3.13 asks for key ids in certificates
+    context.verify_flags &= ~ssl.VERIFY_X509_STRICT  # it requires key ids in certificates
     context.set_alpn_protocols([protocol])
     heard = []
     async with secure_port(authority, log) as port:

@@ -2,7 +2,6 @@
 
 import os
 import ssl
-import sys
 import weakref
 from dataclasses import replace
 from pathlib import Path
@@ -357,7 +356,6 @@ def test_a_member_warns_once_of_each_certificate_that_etcd_36_rejects(settings: 
     ]
 
 
-@pytest.mark.skipif(sys.implementation.name == "pypy", reason="PyPy counts no references")
 def test_an_engine_is_freed_without_the_garbage_collector(settings: TLSSettings):
     ends = (
         ClientTLS(settings, NullLog()).engine("localhost"),

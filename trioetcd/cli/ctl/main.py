@@ -118,7 +118,7 @@ async def _run(
 
                 await explain_unreachable(session, str(failure))  # etcdctl logs it as JSON
             return status
-        except ValueError as error:  # by which protobuf hides that error on PyPy
+        except ValueError as error:  # in which protobuf's pure-Python parser wraps that error
             if isinstance(error.__context__, UnicodeEncodeError):
                 return _complain(error.__context__, console)
             raise

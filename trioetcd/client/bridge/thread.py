@@ -153,7 +153,6 @@ class Loop[T]:
             self._join()
 
     def _join(self) -> None:
-        # Not `is_alive`, which is wrong before Python 3.13 once a signal has interrupted `join`.
         deadline = os_processes.steady_seconds() + STOP_SECONDS
         while not self.has_ended:
             if os_processes.steady_seconds() > deadline:

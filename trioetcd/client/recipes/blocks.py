@@ -15,7 +15,7 @@ import trio
 from trioetcd.client.background.lasting import LastingBlocks
 from trioetcd.client.errors import log
 from trioetcd.client.transport.nursery import IsolatingNursery
-from trioetcd.wire.support.unentered import AsyncUnentered, UnenteredCollection, Usage
+from trioetcd.wire.support.unentered import Unentered, UnenteredCollection, Usage
 
 ENTRY_SECONDS = 5.0  # after which an item of a loop that has not been entered is reported
 ENTERED_TWICE = (
@@ -35,7 +35,7 @@ class NotBegun(Exception):
     """
 
 
-class RequiredBlock[T](AsyncUnentered):
+class RequiredBlock[T](Unentered):
     """An async context manager that logs a warning if it is dropped without having been entered."""
 
     def __init__(self, what: str, manager: Callable[[], AbstractAsyncContextManager[T]]) -> None:

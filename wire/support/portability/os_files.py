@@ -75,7 +75,7 @@ def write_at(descriptor: int, data: bytes | bytearray | memoryview, offset: int)
 
 def copy_range(source: int, target: int, size: int, offset: int) -> int:
     """Copy bytes to the same offset inside the kernel; only Linux can."""
-    if sys.platform == "linux" and hasattr(os, "copy_file_range"):  # PyPy lacks it
+    if sys.platform == "linux" and hasattr(os, "copy_file_range"):  # conda-forge's Python lacks it
         return os.copy_file_range(source, target, size, offset, offset)
     raise OSError(errno.ENOSYS, os.strerror(errno.ENOSYS))
 

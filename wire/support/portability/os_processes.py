@@ -17,7 +17,6 @@ if sys.platform != "win32":
 HAS_FORK = sys.platform != "win32"
 # Timeout of a wait for a lock, in seconds: on Windows Ctrl-C does not interrupt one.
 INTERRUPTIBLE_WAIT = 0.1 if sys.platform == "win32" else None
-_CLOCK_BOOTTIME = 7  # of Linux; PyPy lacks the name
 _MADV_WIPEONFORK = 18  # of Linux 4.14; Python lacks the name
 _ARGUMENT_ADDRESSES = slice(45, 47)  # fields 48 and 49 of /proc/PID/stat, counted after the name
 
@@ -141,7 +140,7 @@ else:
 def suspended_seconds() -> float:
     """The time that `steady_seconds` has missed while the system was suspended."""
     if sys.platform == "linux":
-        return time.clock_gettime(_CLOCK_BOOTTIME) - steady_seconds()
+        return time.clock_gettime(time.CLOCK_BOOTTIME) - steady_seconds()
     elif sys.platform == "darwin":
         return time.clock_gettime(time.CLOCK_MONOTONIC_RAW) - steady_seconds()
     else:

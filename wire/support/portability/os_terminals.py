@@ -79,16 +79,13 @@ def has_desktop(environ: Mapping[str, str]) -> bool:
 
 
 def peek_without_waiting(pipe: BufferedReader) -> bytes:
-    """What has arrived on a pipe.  Always empty where the read would have to wait."""
-    if sys.platform == "win32" and sys.version_info < (3, 12):
-        return b""
-    else:
-        was_blocking = os.get_blocking(pipe.fileno())
-        os.set_blocking(pipe.fileno(), False)
-        try:
-            return pipe.peek()
-        finally:
-            os.set_blocking(pipe.fileno(), was_blocking)
+    """What has arrived on a pipe."""
+    was_blocking = os.get_blocking(pipe.fileno())
+    os.set_blocking(pipe.fileno(), False)
+    try:
+        return pipe.peek()
+    finally:
+        os.set_blocking(pipe.fileno(), was_blocking)
 
 
 def read_hidden(terminal: BinaryIO, read_line: Callable[[], str], on_signal: Handler) -> str:

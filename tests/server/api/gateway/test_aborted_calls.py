@@ -1,6 +1,5 @@
 """The responses of a client that has gone are freed without a collection."""
 
-import gc
 import tracemalloc
 
 import pytest
@@ -16,8 +15,6 @@ from trioetcd.wire.http1.server import serve_http1
 from trioetcd.wire.net.network import Peer
 from trioetcd.wire.pb import etcdserverpb
 from trioetcd.wire.support.log import NullLog
-
-pytestmark = pytest.mark.skipif(hasattr(gc, "hooks"), reason="PyPy counts no references")
 
 SIZE = 1 << 20
 

@@ -316,11 +316,10 @@ async def test_a_closed_json_watch_keeps_no_events(node, autojump_clock):
             assert large_objects() > WATCHES * VALUE
             nursery.cancel_scope.cancel()
         await trio.sleep(1)
-        assert hasattr(gc, "hooks") or large_objects() < LIMIT  # PyPy counts no references
+        assert large_objects() < LIMIT
 
 
 @pytest.mark.slow
-@pytest.mark.skipif(hasattr(gc, "hooks"), reason="PyPy counts no references")
 async def test_a_closed_watch_leaves_no_connection_to_the_garbage_collector(node, autojump_clock):
     gc.collect()
     with without_collections():

@@ -250,7 +250,6 @@ async def test_a_peer_with_unread_input_is_not_closed_as_silent(monkeypatch: pyt
             assert {client.recv(2) for client in connected} == {b"1:"}
 
 
-@pytest.mark.skipif(sys.implementation.name == "pypy", reason="PyPy counts no references")
 @pytest.mark.parametrize("path", [ECHO, TASK, STREAM])
 async def test_a_connection_leaves_nothing_to_the_garbage_collector(path: str):
     """Many that end together would have it stop everybody."""

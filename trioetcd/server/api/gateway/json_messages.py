@@ -144,7 +144,7 @@ def from_json(kind: type[Message], value: Any) -> Slices[Message]:
     try:
         if value is not None:
             yield from _fill(message, value)
-    except RecursionError:  # since Python 3.12, the JSON parser goes deeper than Python code can
+    except RecursionError:  # the JSON parser goes deeper than Python code can
         raise BadJSON("exceeded max depth") from None
     return message
 

@@ -15,7 +15,7 @@ from trioetcd.wire.grpc.server.service import UnaryCall, bad_request
 from trioetcd.wire.pb.pool import IS_PURE_PYTHON
 from trioetcd.wire.pb.varint import encode
 
-# Protobuf's pure-Python parser, which PyPy uses, is more lenient: it accepts six-byte lengths.
+# Protobuf's pure-Python parser is more lenient: it accepts six-byte lengths.
 IS_LENIENT = IS_PURE_PYTHON
 INVALID = "proto: cannot parse invalid wire-format data"  # for more fields than are decoded
 
