@@ -24,7 +24,6 @@ when every watch has received every put.
     python scripts/bench.py --members 3 --tls all update    # objects of Kubernetes, over TLS
     python scripts/bench.py --tls clients --only trioetcd,trioetcd-plain update    # TLS's share
     python scripts/bench.py --generator /tmp/grpcload update    # calls by grpc-go, see grpcload.go
-    python scripts/bench.py --pypy .venv-pypy/bin/python    # trioetcd on PyPy, too, as `pypy`
 """
 
 import argparse
@@ -135,8 +134,6 @@ def parse_arguments() -> argparse.Namespace:
     parser.add_argument("--directory", default=str(ROOT), help="disk to measure on")
     parser.add_argument("--etcd-3.4", dest="etcd34", default=shutil.which("etcd", path="/usr/bin"))
     parser.add_argument("--etcd-3.5", dest="etcd35", default=find_etcd35())
-    parser.add_argument("--pypy", metavar="PYTHON", help="measure trioetcd on this PyPy, too")
-    parser.add_argument("--warm-up", type=float, default=10, help="seconds per shape, for PyPy")
     parser.add_argument("--generator", default="h2load", help="what sends calls, e.g. grpcload")
     parser.add_argument("--only", help="comma separated names of servers to run")
     parser.add_argument(

@@ -170,9 +170,6 @@ def main() -> None:
             stack.callback(contenders[-1].stop)
         for contender in contenders:
             contender.wait()
-            if contender.name == "pypy":  # it compiles what runs often
-                contender.measure(max(options.workers), options.warm_up)
-                contender.figures.clear()
         try:
             for _ in range(options.rounds):
                 for workers in options.workers:
@@ -194,8 +191,6 @@ def parse_arguments() -> argparse.Namespace:
     parser.add_argument("--directory", default=str(ROOT), help="disk to measure on")
     parser.add_argument("--etcd-3.4", dest="etcd34", default=shutil.which("etcd", path="/usr/bin"))
     parser.add_argument("--etcd-3.5", dest="etcd35", default=find_etcd35())
-    parser.add_argument("--pypy", metavar="PYTHON", help="measure trioetcd on this PyPy, too")
-    parser.add_argument("--warm-up", type=float, default=10, help="seconds per call, for PyPy")
     parser.add_argument("--only", help="comma separated names of servers to run")
     return parser.parse_args()
 

@@ -213,13 +213,11 @@ def environment() -> str:
 def commands(options: argparse.Namespace) -> dict[str, list[str]]:
     """How to start each server; PLAIN only if `--only` names it."""
     ours = [sys.executable, "-m", "trioetcd", "serve"]
-    on_pypy = ["env", "PYPY_GC_NURSERY=64M"]  # as docs/reference/platforms.md says
     found = {
         "go-3.4.23": [options.etcd34] if options.etcd34 else None,
         "go-3.5.1": [options.etcd35] if options.etcd35 else None,
         **{f"go-{release}": [str(path)] for release, path in EXTRA.items()},
         "trioetcd": ours,
-        "pypy": [*on_pypy, options.pypy, "-m", "trioetcd", "serve"] if options.pypy else None,
     }
     only = options.only.split(",") if options.only else [name for name in found if found[name]]
     if PLAIN in only and getattr(options, "tls", None):
@@ -242,7 +240,6 @@ def add_server_options(parser: argparse.ArgumentParser) -> None:
     parser.set_defaults(
         etcd34=None if EXTRA else shutil.which("etcd", path="/usr/bin"),
         etcd35=None if EXTRA else find_etcd35(),
-        pypy=None,
     )
 
 

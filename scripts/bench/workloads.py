@@ -65,10 +65,6 @@ def measure_calls(servers: list[Server], shape: str, options: argparse.Namespace
         url = f"{scheme}://127.0.0.1:{server.port}/etcdserverpb.KV/{path}"
         return repeat_call(options.generator, url, body, connections, in_flight, seconds)
 
-    warm_at = time.monotonic() + options.warm_up
-    for server in servers:
-        while server.name == "pypy" and time.monotonic() < warm_at:  # it compiles what runs often
-            load(server, 1.0)
     for _ in range(options.rounds):
         for server in servers:
             before, cost = server.revision(), server.cost()

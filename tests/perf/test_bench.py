@@ -20,8 +20,8 @@ def test_what_is_not_installed_is_left_out(monkeypatch: pytest.MonkeyPatch):
     monkeypatch.setattr("scripts.bench.servers.EXTRA", {"3.7.1": Path("/etcd37")})
     names = started(monkeypatch, "--etcd-3.4=", "--etcd-3.5=/etcd")
     assert names == {"go-3.5.1", "go-3.7.1", "trioetcd"}
-    with pytest.raises(SystemExit, match="not installed: pypy"):
-        started(monkeypatch, "--only=trioetcd,pypy")
+    with pytest.raises(SystemExit, match=r"not installed: go-3\.4\.23"):
+        started(monkeypatch, "--etcd-3.4=", "--only=trioetcd,go-3.4.23")
 
 
 def test_the_baseline_runs_on_the_same_python_which_is_printed(monkeypatch, capsys, tmp_path):

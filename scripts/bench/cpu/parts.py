@@ -13,8 +13,7 @@ turns in the same run, undivided.
 
 There are about 250 samples per second of CPU time: with the usual seconds a row of 5 % is
 right within a fifth of itself.  A sample takes 3 µs, so they slow members down by less than 1 %:
-calls per second with and without them do not differ by more than they do between two runs.  PyPy
-takes samples at few places of compiled code, so there the rows are rough and only the sum is exact.
+calls per second with and without them do not differ by more than they do between two runs.
 """
 
 import argparse
@@ -176,9 +175,9 @@ def parse_arguments() -> argparse.Namespace:
     parser.add_argument("--tls", choices=("clients", "all"), help="who speaks it; all: members too")
     parser.add_argument("--turns", type=int, default=2, help="per shape, of each server")
     parser.add_argument("--seconds", type=float, default=4.0, help="per turn")
-    parser.add_argument("--warm-up", type=float, default=1.0, help="seconds per shape; PyPy: 10")
+    parser.add_argument("--warm-up", type=float, default=1.0, help="seconds per shape")
     parser.add_argument("--functions", type=int, default=0, help="show so many of each shape")
-    parser.add_argument("--python", default=sys.executable, help="that runs members, e.g. PyPy's")
+    parser.add_argument("--python", default=sys.executable, help="the Python that runs the members")
     parser.add_argument("--directory", default=str(ROOT), help="disk to measure on")
     parser.add_argument("--generator", default="h2load", help="what sends calls, e.g. grpcload")
     parser.add_argument("--kubernetes", type=Path, help="the folder with kube-apiserver")
@@ -196,7 +195,7 @@ def start(server: Server, options: argparse.Namespace, stack: ExitStack) -> Turn
     stack.callback(server.stop)
 
     def call(shape: str, seconds: float) -> None:
-        run = argparse.Namespace(rounds=1, seconds=seconds, generator=options.generator, warm_up=0)
+        run = argparse.Namespace(rounds=1, seconds=seconds, generator=options.generator)
         measure_calls([server], shape, run)
 
     def write_objects(shape: str, seconds: float) -> None:
