@@ -6,33 +6,20 @@
 #   ./scripts/local-cluster.sh --fresh   delete the data of earlier runs first, and move their backup aside
 #   ./scripts/local-cluster.sh --tls     mutual TLS, with a generated CA
 #   ./scripts/local-cluster.sh --replicas 2   and two read replicas
-#   PYTHON=pypy3 ./scripts/local-cluster.sh   on PyPy, which scripts/pypy.sh installs if needed
 #
 # This part only prepares the environment, with what bash 3.2 and BSD tools have (macOS).
 set -eu
 cd "$(dirname "$0")/.."
 source scripts/environment.sh
 
-PYTHON=${PYTHON:-}
-VENV=.venv
+# The command also fails if an update of the clone has brought a new dependency.
+if needs_repair || ! .venv/bin/trioetcd serve --version >/dev/null 2>&1; then
+    begin_installation
+    echo "installing trioetcd in .venv ..."
+    # With the tests' versions, test.sh replaces no package under the running cluster.
+    .venv/bin/python -m pip install -q --disable-pip-version-check ${reinstall:+--ignore-installed} \
+        -c scripts/requirements.txt -e .
+    end_installation
+fi
 
-case ${PYTHON##*/} in
-pypy*)
-    VENV=.venv-pypy
-    PYTHON='' ./scripts/pypy.sh
-    export PYPY_GC_NURSERY="${PYPY_GC_NURSERY:-64M}" # see docs/reference/platforms.md
-    ;;
-*)
-    # The command also fails if an update of the clone has brought a new dependency.
-    if needs_repair || ! $VENV/bin/trioetcd serve --version >/dev/null 2>&1; then
-        begin_installation
-        echo "installing trioetcd in $VENV ..."
-        # With the tests' versions, test.sh replaces no package under the running cluster.
-        $VENV/bin/python -m pip install -q --disable-pip-version-check ${reinstall:+--ignore-installed} \
-            -c scripts/requirements.txt -e .
-        end_installation
-    fi
-    ;;
-esac
-
-exec $VENV/bin/python scripts/local_cluster.py ${1+"$@"}
+exec .venv/bin/python scripts/local_cluster.py ${1+"$@"}
