@@ -1,5 +1,5 @@
 #!/usr/bin/env bash
-# Runs the slow tests as CI does, in the .venv that ./scripts/test.sh has made.
+# Runs what CI runs after ./scripts/test.sh: the quick tests on the other Python, and the slow tests.
 # This is the second half of `./scripts/test.sh --all`. It installs system packages on Debian.
 #
 #   ./scripts/slow-tests.sh             with the number of commits as the number of the share
@@ -8,18 +8,7 @@ set -euo pipefail
 cd "$(dirname "$0")/.."
 source scripts/stages.sh
 
-ENVIRONMENTS=(newest-python pypy windows lowest-dependencies)
-
-if [ $# = 0 ]; then
-    share=$(git rev-list --count HEAD) || skip "choosing a share by the commit, which needs git."
-elif [[ $* =~ ^--share\ [1-9][0-9]{0,8}$ ]]; then
-    share=$2
-else
-    echo "usage: $0 [--share NUMBER], with a number from 1" >&2
-    exit 2
-fi
-share=${share:-1}
-environment=${ENVIRONMENTS[share % ${#ENVIRONMENTS[@]}]}
+choose_turn "$@"
 
 rm -f build/last-run.tsv*
 export TRIOETCD_TEST_PROGRESS=${TRIOETCD_TEST_PROGRESS:-$PWD/build/last-run.tsv}
@@ -28,10 +17,10 @@ background= # the process group of `other_environment`, while it runs
 trap '[ -z "$background" ] || kill -- "-$background" 2>/dev/null || true; rm -rf "$work"' EXIT
 
 describe_run() {
-    echo "This run has share $share of the expensive cases, and the environment $environment."
+    echo "This run has share $share of the expensive cases, on Python $release, and the environment $environment."
     echo "  Environments left out:   $(printf '%s\n' "${ENVIRONMENTS[@]}" | grep -vx "$environment" | xargs)"
     echo "  To repeat the run:       ./scripts/slow-tests.sh --share $share"
-    echo "  To repeat only its turn: ./scripts/test.sh -m expensive --share=$share"
+    echo "  To repeat only its turn: $venv/bin/pytest -m expensive --share=$share"
     echo "  To run everything:       ./scripts/sweep.sh"
 }
 
@@ -39,8 +28,6 @@ describe_run() {
 other_environment() {
     TRIOETCD_TEST_PROGRESS+=.other
     case $environment in
-    newest-python) PYTEST_XDIST_AUTO_NUM_WORKERS=0 on_python "${PYTHONS[-1]}" ./scripts/test.sh ;;
-    pypy) pypy_tests -m "" ;;
     windows)
         windows_tests tests/platforms/{windows,portable}_tests.py -m ""
         check_types_on win32
@@ -50,7 +37,15 @@ other_environment() {
     echo "The environment $environment passed after $SECONDS seconds."
 }
 
+use_python "$release"
 describe_run
+
+failed=()
+for other in "${PYTHONS[@]}"; do
+    is_release .venv/bin/python "$other" || TRIOETCD_TEST_PROGRESS='' on_python "$other" ./scripts/test.sh ||
+        failed+=("the quick tests on Python $other")
+done
+
 install_tools
 
 # Job control gives the background job a process group, so that Ctrl-C can end all of its processes.
@@ -59,7 +54,6 @@ other_environment </dev/null >"$work/log" 2>&1 &
 background=$!
 set +m
 
-failed=()
 slow_tests --share="$share" || failed+=("the slow tests")
 
 stage "Waiting for the environment $environment, whose output follows"

@@ -3,7 +3,7 @@
 # environments, the soak scripts, and the tests on machines. Several parts can run side by side.
 #
 #   ./scripts/sweep.sh                     all parts, one after the other
-#   ./scripts/sweep.sh tests-3 pypy        some parts
+#   ./scripts/sweep.sh tests-3 arm         some parts
 #   ./scripts/sweep.sh --seed 17 tests-3   with the seed of an earlier run
 #   ./scripts/sweep.sh --list              the names of the parts
 #   ./scripts/sweep.sh --status            whether all parts have passed on this commit
@@ -16,12 +16,9 @@ PART_LIMIT=${TRIOETCD_PART_LIMIT:-90m} # if a part comes close, raise the next t
 TEST_PARTS=8
 SOAK_PARTS=3
 mapfile -t PARTS < <(seq -f tests-%g $TEST_PARTS && seq -f soak-%g $SOAK_PARTS)
-PARTS+=("${PYTHONS[@]/#/python-}" image-python)
-PARTS+=(pypy newest-python lowest-dependencies windows-{1,2} arm machines-{image,systemd,kubernetes,rollouts})
+PARTS+=("${PYTHONS[@]/#/python-}" {newest,lowest}-dependencies windows-{1,2} arm)
+PARTS+=(machines-{image,systemd,kubernetes,rollouts})
 PROGRAMS+=("${FOR_MACHINES[@]}")
-MORE_ON_PYPY=(tests/server/node/test_embedded_node.py tests/actors/mvcc/test_store.py
-    tests/actors/raft/test_{raft,thesis}.py tests/actors/wal/test_log.py)
-IMAGE_PYTHON=3.14 # as in deploy/Containerfile
 # A brief run of each script in scripts/soak.
 SOAK=(
     "auto_reclaim --megabytes 8 --quotas 4 --seed SEED"
@@ -37,7 +34,7 @@ SOAK=(
     "move_pauses --kind etcd-3.5.1 --rounds 1"
     "replica_costs further"
     "simulate_raft --seeds 100 --first SEED"
-    "stutter .venv/bin/python -m pytest -q tests/wire/tls"
+    "stutter PYTHON -m pytest -q tests/wire/tls"
 )
 
 commit=$(git rev-parse HEAD)
@@ -47,21 +44,17 @@ records=build/sweeps/$commit
 
 soak() {
     local index run status=0
+    use_python "${PYTHONS[0]}" # so that clusters under faults run on both Pythons
     for ((index = $1 - 1; index < ${#SOAK[@]}; index += SOAK_PARTS)); do
         run=${SOAK[index]/SEED/$seed}
+        run=${run/PYTHON/$venv/bin/python}
         stage "Soak: $run"
         # shellcheck disable=SC2086 # a script's name and its arguments
-        .venv/bin/python -m scripts.soak.$run && continue
+        "$venv/bin/python" -m scripts.soak.$run && continue
         echo "Failed: soak: $run"
         status=1
     done
     return $status
-}
-
-slow_tests_on_image_python() {
-    # shellcheck disable=SC2016 # the shell in the copy expands them
-    local commands='./scripts/test.sh --version && source scripts/stages.sh && slow_tests "$@" && second_runs'
-    work=$work on_python $IMAGE_PYTHON bash -euo pipefail -c "$commands" bash "$@"
 }
 
 run_part() {
@@ -71,13 +64,13 @@ run_part() {
     soak-*) soak "${1#soak-}" ;;
     python-*) on_python "${1#python-}" bash -c './scripts/local-cluster.sh --help && ./scripts/test.sh &&
         ./scripts/test.sh tests/system/test_local_cluster.py' ;;
-    image-python) slow_tests_on_image_python tests/{actors,server,wire,cli/serve} "$seeded" ;;
-    pypy) pypy_tests "${MORE_ON_PYPY[@]}" -m "" "$seeded" && second_runs ;;
-    newest-python) newest_python_tests -m "not realtime" "$seeded" && check_types_on darwin && check_types_on win32 ;;
+    newest-dependencies)
+        newest_dependencies_tests -m "not realtime" "$seeded" && check_types_on darwin && check_types_on win32
+        ;;
     lowest-dependencies) lowest_dependencies_tests -m "not realtime" "$seeded" ;;
     windows-*) windows_tests -m "not slow or windows" --part="${1#windows-}/2" "$seeded" && second_runs ;;
     arm) arm_tests && second_runs ;;
-    machines-*) .venv/bin/python -m tests.machines "${1#machines-}" ;;
+    machines-*) "$venv/bin/python" -m tests.machines "${1#machines-}" ;;
     esac
 }
 
@@ -179,7 +172,9 @@ tests_the_commit || echo "The checkout has changes, or PYTEST_ADDOPTS is set, so
 mkdir -p build
 {
     flock 9 # another part may be installing the same
-    [ -x .venv/bin/pytest ] || ./scripts/test.sh --version
+    [ -x .venv/bin/pytest ] || PYTHON=$(./scripts/cpython.sh "$NEWEST_PYTHON") ./scripts/test.sh --version
+    use_python "$NEWEST_PYTHON" # as in deploy/Containerfile
+    export venv                 # for the processes of the parts
     install_tools
 } 9>build/installation.lock
 failed=()

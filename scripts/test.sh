@@ -54,5 +54,5 @@ if [ $# -gt 0 ]; then
 fi
 echo "Lint, types and the quick tests passed in $SECONDS seconds."
 echo "Left out: the slow tests counted above (long simulations, clusters of real processes, the browser,"
-echo "earlier releases, the manual's procedures), PyPy and other Pythons. ./scripts/test.sh --all runs those"
+echo "earlier releases, the manual's procedures) and other environments. ./scripts/test.sh --all runs those"
 echo "that CI runs, and ./scripts/sweep.sh runs all of them."

@@ -1,9 +1,9 @@
 #!/usr/bin/env bash
 # Runs the tests with other versions than those in scripts/requirements.txt.
 #
-#   ./scripts/versions.sh lowest                    the lowest allowed version of each dependency
+#   ./scripts/versions.sh lowest                    the lowest allowed version of each dependency, and of Python
 #   ./scripts/versions.sh newest                    the newest version of each, even beyond its bound
-#   ./scripts/versions.sh 3.13                      python3.13, with the newest allowed versions
+#   ./scripts/versions.sh 3.15                      Python 3.15, with the newest allowed versions
 #   ./scripts/versions.sh lowest tests/actors/mvcc  some tests only
 #   ./scripts/versions.sh lowest short              the clients, and what leans on dependencies most, as in CI
 #   ./scripts/versions.sh 3.15 library              the clients and embedding, as in the sweep
@@ -11,6 +11,7 @@
 # By default the expensive cases are left out, and so are tests that need the tools in .venv.
 set -euo pipefail
 cd "$(dirname "$0")/.."
+source scripts/environment.sh
 source scripts/retries.sh
 
 [ $# -gt 0 ] || {
@@ -36,7 +37,7 @@ LIBRARY=(tests/client tests/compat tests/blocking/test_{client,handles,programs}
     --ignore-glob='tests/promises/test_old_*' -m "not expensive"
 
 if [ "$which" = lowest ]; then
-    PYTHON=${PYTHON:-.venv/bin/python}
+    PYTHON=${PYTHON:-$(./scripts/cpython.sh "${PYTHONS[0]}")}
     resolution=lowest-direct
 elif [ "$which" = newest ]; then
     PYTHON=${PYTHON:-.venv/bin/python}

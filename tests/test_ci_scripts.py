@@ -13,6 +13,7 @@ import yaml
 from tests.architecture.dependencies import PROJECT
 from tests.architecture.source import ROOT
 from tests.costs import LAST_RUN, Cost, merge, read_costs, write_costs
+from tests.machines.cache import base_python
 from tests.machines.stages import STAGES
 from tests.platforms import windows_selection
 from tests.prerequisites import require_program
@@ -20,12 +21,14 @@ from tests.shares import SHARE_SECONDS
 
 pytestmark = pytest.mark.slow
 
+PYTHONS = re.findall(r"Python :: (3\.\d+)", " ".join(PROJECT["classifiers"]))
 # Appended to stages.sh. Only the main run of pytest stays real.
 WITHOUT_DOWNLOADS = """
 install_tools() { :; }
-pypy_tests() { echo "on PyPy"; [ ! -e build/broken ]; }
-newest_python_tests() { :; }
-on_python() { echo "on Python $*"; [ ! -e build/broken ]; }
+is_release() { [ "$2" = "$(cat build/release)" ]; }
+use_python() { venv=.venv; echo "using Python $1"; }
+newest_dependencies_tests() { :; }
+on_python() { echo "in a copy with Python $*"; [ ! -e build/broken-copy ]; }
 lowest_dependencies_tests() { echo "on the lowest versions"; [ ! -e build/broken ]; }
 windows_tests() { echo "on Windows"; [ ! -e build/broken ]; }
 arm_tests() { :; }
@@ -61,6 +64,8 @@ class Repository:
         with open(home / "scripts/stages.sh", "a") as stages:
             stages.write(WITHOUT_DOWNLOADS)
         shutil.copy(ROOT / ".gitignore", home)
+        shutil.copytree(ROOT / ".ci", home / ".ci")
+        (home / "build/release").write_text(PYTHONS[0])  # of the Python in .venv
         (home / "pytest.ini").write_text(SETTINGS)
         self.set_python('echo "python $*"')
         (home / ".venv/bin/pytest").touch(0o755)
@@ -157,27 +162,30 @@ def test_hangs(counted):
 
 
 def test_consecutive_commits_take_turns_and_print_how_to_repeat_them(repository):
-    def turn_in(printed: str) -> tuple[str, str]:
+    def turn_in(printed: str) -> tuple[str, str, str]:
         assert "--sweep-seed" not in printed
         [environment] = re.findall(r"(?m)^on (.*)", printed)
-        return re.search(r"python -m pytest .* --share=(\S+)", printed)[1], environment
+        [python] = re.findall(r"using Python (.*)", printed)
+        return re.search(r"python -m pytest .* --share=(\S+)", printed)[1], python, environment
 
     runs = []
     for _ in range(4):
         runs.append(repository.run("scripts/slow-tests.sh"))
         repository.commit()
-    shares, environments = zip(*map(turn_in, runs), strict=True)
+    shares, pythons, environments = zip(*map(turn_in, runs), strict=True)
     assert shares == ("1", "2", "3", "4")
-    assert len(set(environments)) == 4
-    assert "left out:   newest-python windows lowest-dependencies\n" in runs[0]
+    assert list(pythons) == PYTHONS[::-1] * 2
+    assert len(set(zip(pythons, environments, strict=True))) == 4
+    assert "left out:   lowest-dependencies\n" in runs[0]
     repeated = repository.run(re.search("To repeat the run: (.*)", runs[0])[1])
     assert turn_in(repeated) == turn_in(runs[0])
     repository.run("scripts/slow-tests.sh --share 0", status=2)
 
 
 @pytest.mark.parametrize("share", [1, 2, 3, 4])
-def test_a_failure_in_another_environment_fails_ci(repository, share):
-    (repository.home / "build/broken").touch()
+@pytest.mark.parametrize("fault", ["broken", "broken-copy"])
+def test_a_failure_in_another_environment_fails_ci(repository, share, fault):
+    (repository.home / "build" / fault).touch()
     repository.run(f"scripts/slow-tests.sh --share {share}", status=1)
 
 
@@ -232,7 +240,8 @@ def test_the_files_that_pytest_does_not_collect_by_itself_are_in_a_part():
         "tests/platforms/test_platforms.py",
     )
     text = "".join((ROOT / runner).read_text() for runner in runners)
-    names = [path.name for path in ROOT.glob("tests/**/*_tests.py") if path.name[:5] != "test_"]
+    paths = [path for path in ROOT.glob("tests/**/*_tests.py") if path.name[:5] != "test_"]
+    names = [path.name for path in paths if re.search(r"(?m)^(async )?def test_", path.read_text())]
     assert names
     assert [name for name in names if name not in text] == []
 
@@ -259,7 +268,7 @@ def test_the_sweep_has_all_parts_of_the_tests_all_soak_scripts_and_a_new_seed(re
 @pytest.mark.parametrize("part", ["tests-1", "soak-1"])
 def test_a_pass_with_another_seed_does_not_make_up_for_a_failure(repository, part):
     repository.set_python("exit 1")
-    repository.run(f"scripts/sweep.sh --seed 5 {part} pypy", status=1)
+    repository.run(f"scripts/sweep.sh --seed 5 {part} arm", status=1)
     repository.set_python("exit 0")
     repository.run("scripts/sweep.sh")
     assert f"{part}: FAILED" in repository.run("scripts/sweep.sh --status", status=1)
@@ -278,14 +287,24 @@ def test_a_release_needs_all_parts_on_one_unchanged_commit(repository):
     repository.run("scripts/sweep.sh --status", status=1)
 
 
-def test_ci_tests_the_newest_python_and_the_sweep_tests_all(repository):
-    pythons = re.findall(r"Python :: (3\.\d+)", " ".join(PROJECT["classifiers"]))
-    printed = repository.run("scripts/slow-tests.sh --share 4")
-    assert f"on Python {pythons[-1]} ./scripts/test.sh\n" in printed
+@pytest.mark.parametrize("share", [1, 2])
+def test_each_run_of_ci_has_the_quick_tests_on_every_python(repository, share):
+    for name, command in {
+        "cpython.sh": 'echo "$1"',
+        "test.sh": 'echo "$PYTHON" >build/release; echo "with Python $PYTHON ./scripts/test.sh"',
+    }.items():
+        (repository.home / "scripts" / name).write_text(f"#!/bin/sh\n{command}\n")
+    printed = repository.run(f".ci/run --share {share}")
+    quick = re.findall(r"with Python (\S+) ./scripts/test.sh\n", printed)
+    assert sorted(quick) == PYTHONS
+    assert re.findall(r"using Python (.*)", printed) == quick[:1]
+
+
+def test_the_sweep_tests_every_python_and_runs_the_slow_tests_on_that_of_the_image(repository):
     printed = repository.run("scripts/sweep.sh")
-    assert re.findall(r"on Python (\S+) .*local-cluster.sh.*test.sh", printed) == pythons
-    image = re.findall(r"FROM python:([\d.]+)", (ROOT / "deploy/Containerfile").read_text())
-    assert re.findall(r"on Python (\S+) .* tests/server ", printed) == [*{*image}]
+    assert re.findall(r"with Python (\S+) .*local-cluster.sh.*test.sh", printed) == PYTHONS
+    image = base_python((ROOT / "deploy/Containerfile").read_text())
+    assert re.findall(r"using Python (.*)", repository.run("scripts/sweep.sh tests-1")) == [image]
 
 
 def test_the_workflows_run_all_parts_before_a_release(repository):

@@ -21,7 +21,7 @@ jobs:
       - name: Install what a developer's machine has
         run: |
           apt-get update
-          apt-get install -y ca-certificates curl git python3 python3-dev python3-venv
+          apt-get install -y ca-certificates curl git
           git config --global --add safe.directory "$GITHUB_WORKSPACE"
       - uses: actions/checkout@v7
         with:
@@ -30,5 +30,13 @@ jobs:
       - uses: mamba-org/setup-micromamba@v3
         with:
           init-shell: none
+      - name: Install both Pythons from conda-forge, because Debian's is too old
+        shell: bash
+        run: |
+          for release in 3.14 3.15; do
+            python=$(./scripts/cpython.sh "$release")
+            ln -s "$python" "/usr/local/bin/python$release"
+            ln -sf "$python" /usr/local/bin/python3
+          done
       # Consecutive runs take consecutive shares, however many commits lie between them.
       - run: .ci/run --share "$GITHUB_RUN_NUMBER"

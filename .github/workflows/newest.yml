@@ -35,7 +35,7 @@ jobs:
           persist-credentials: false
       - uses: actions/setup-python@v7
         with:
-          python-version: "3.13"
+          python-version: "3.15"
       - run: python -m venv .venv && .venv/bin/pip install -e ".[dev]" torch
       # The tests would be skipped if torch had moved these modules.
       - run: .venv/bin/python -c "from torch.distributed.elastic import multiprocessing, rendezvous"

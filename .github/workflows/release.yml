@@ -24,7 +24,7 @@ jobs:
           persist-credentials: false
       - uses: actions/setup-python@v7
         with:
-          python-version: "3.11"
+          python-version: "3.15"
       - run: python scripts/release.py --repository "$GITHUB_SERVER_URL/$GITHUB_REPOSITORY" --tag "$GITHUB_REF_NAME"
       - run: python -m pip install -c scripts/requirements.txt mkdocs pygments && mkdocs build
       - uses: actions/upload-artifact@v7

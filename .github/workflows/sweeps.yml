@@ -27,14 +27,9 @@ jobs:
           - soak-1
           - soak-2
           - soak-3
-          - python-3.11
-          - python-3.12
-          - python-3.13
           - python-3.14
           - python-3.15
-          - image-python
-          - pypy
-          - newest-python
+          - newest-dependencies
           - lowest-dependencies
           - windows-1
           - windows-2
@@ -54,7 +49,7 @@ jobs:
       - name: Install what a developer's machine has
         run: |
           apt-get update
-          apt-get install -y ca-certificates curl git python3 python3-dev python3-venv
+          apt-get install -y ca-certificates curl git
           git config --global --add safe.directory "$GITHUB_WORKSPACE"
       - uses: actions/checkout@v7
         with:
@@ -63,5 +58,13 @@ jobs:
       - uses: mamba-org/setup-micromamba@v3
         with:
           init-shell: none
+      - name: Install both Pythons from conda-forge, because Debian's is too old
+        shell: bash
+        run: |
+          for release in 3.14 3.15; do
+            python=$(./scripts/cpython.sh "$release")
+            ln -s "$python" "/usr/local/bin/python$release"
+            ln -sf "$python" /usr/local/bin/python3
+          done
       # A job that is run again keeps its seed, because another seed does not make up for a failure.
       - run: ./scripts/sweep.sh --seed $((GITHUB_RUN_ID % 1000000000 + 1)) ${{ matrix.part }}

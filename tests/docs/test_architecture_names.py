@@ -72,8 +72,7 @@ def is_class(name: str, member: str = "") -> bool:
 def test_every_path_exists(page: str):
     paths = {path for code in spans(page) for path in _PATH.findall(code)}
     assert paths
-    # By scripts/test.sh and scripts/pypy.sh.
-    made = {path for path in paths if path.startswith((".venv/", ".venv-pypy/"))}
+    made = {path for path in paths if path.startswith(".venv/")}  # by scripts/test.sh
     assert {path for path in paths - made if not is_path(path)} == set()
 
 

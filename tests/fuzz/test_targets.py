@@ -27,8 +27,10 @@ EXECUTIONS = {  # about two seconds each
 
 
 def python(*arguments: object) -> subprocess.CompletedProcess[str]:
-    require_module("atheris")
-    command = [sys.executable, *map(str, arguments)]
+    """Run the Python that has atheris. scripts/stages.sh names it, because ours may be too new."""
+    if not (program := os.environ.get("TRIOETCD_FUZZ_PYTHON")):
+        require_module("atheris")
+    command = [program or sys.executable, *map(str, arguments)]
     environment = os.environ | {"PYTHONHASHSEED": "0"}
     return subprocess.run(
         command, cwd=ROOT, env=environment, capture_output=True, text=True, errors="replace"
