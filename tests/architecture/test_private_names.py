@@ -23,6 +23,7 @@ from trioetcd.wire.tls import records
 ADAPTERS = {
     "asyncio": "trioetcd/process/asyncio_internals.py",
     "trio": "trioetcd/process/trio_internals.py",
+    "trio-asyncio": "trioetcd/process/trio_asyncio_adapter.py",
     "h2": "wire/http2/h2_adapter.py",
     "hpack": "wire/http2/hpack_tables.py",
     "protobuf": "wire/pb/pool.py",
@@ -109,7 +110,7 @@ def test_only_adapters_use_private_names_of_libraries():
     assert set(found) == set(ADAPTERS.values())
 
 
-@pytest.mark.parametrize("library", ["h2", "hpack"])
+@pytest.mark.parametrize("library", ["h2", "hpack", "trio-asyncio"])
 def test_the_version_bound_ends_at_the_tested_minor_release(library: str):
     need = next(need for need in map(Requirement, NEEDS) if need.name == library)
     major, minor, *_ = Version(locked_version(library)).release

@@ -5,8 +5,8 @@ import asyncio
 import aetcd
 import trio
 
-from tests import asyncio_in_trio
 from trioetcd import open_node
+from trioetcd.aio import trio_asyncio
 
 
 async def talk(port: int) -> list[bytes]:
@@ -33,7 +33,6 @@ async def talk(port: int) -> list[bytes]:
 
 
 async def test_aetcd_talks_to_a_node_in_its_own_program():
-    trio_asyncio = asyncio_in_trio.needed()
     async with open_node(listen=["http://127.0.0.1:0"]) as node, trio_asyncio.open_loop():
         port = int(node.client_urls[0].rpartition(":")[2])
         with trio.fail_after(20):

@@ -8,7 +8,6 @@ from functools import cache
 
 import pytest
 
-from tests import asyncio_in_trio
 from tests.architecture.source import ROOT
 from tests.docs.blocks import agrees, chapters
 from tests.prerequisites import missing, require_program
@@ -54,8 +53,6 @@ def test_the_blocks_do_what_the_pages_say(group: str):
     if not has_networks():
         missing("network namespaces")
     text = "".join((ROOT / page).read_text() for page in pages_of(group))
-    if "trio_asyncio" in text:
-        asyncio_in_trio.needed()
     for program in ("curl", "jq"):
         if f"{program} -" in text:
             require_program(program)

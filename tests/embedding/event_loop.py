@@ -6,6 +6,6 @@ PATIENCE = 60  # seconds
 
 
 def run(coroutine):
-    """Like `asyncio.run`, which importing trio-asyncio replaces."""
+    """Like `asyncio.run`, with a timeout, and with the same kind of loop on every platform."""
     with asyncio.Runner(loop_factory=asyncio.SelectorEventLoop) as runner:
         return runner.run(asyncio.wait_for(coroutine, PATIENCE))

@@ -7,17 +7,12 @@ import threading
 import pytest
 import trio
 
-from tests import asyncio_in_trio
 from tests.seams import open_node
 from trioetcd import LeaseLost, NodeStopped, aio
+from trioetcd.aio import trio_asyncio
 
 
-@pytest.fixture
-def trio_asyncio():
-    return asyncio_in_trio.needed()
-
-
-async def test_asyncio_code_gets_a_client_of_the_node_on_the_same_thread(trio_asyncio):
+async def test_asyncio_code_gets_a_client_of_the_node_on_the_same_thread():
     async def main(client, value):
         assert isinstance(client, aio.Client)
         async with client.lock("work"), client.watch("a") as batches:
@@ -29,7 +24,7 @@ async def test_asyncio_code_gets_a_client_of_the_node_on_the_same_thread(trio_as
         assert await client.text("a") == "1"
 
 
-async def test_an_error_arrives_without_a_group(trio_asyncio):
+async def test_an_error_arrives_without_a_group():
     async def lose_lock(client):
         async with client.lock("work", ttl=2) as lock:
             await client.revoke_lease(lock.lease)
@@ -45,7 +40,7 @@ async def test_an_error_arrives_without_a_group(trio_asyncio):
             await aio.run_in_trio(node, end_program)
 
 
-async def test_cancellation_reaches_the_asyncio_code_and_releases_its_lock(trio_asyncio):
+async def test_cancellation_reaches_the_asyncio_code_and_releases_its_lock():
     async def main(client):
         async with client.lock("work"):
             try:
@@ -63,7 +58,7 @@ async def test_cancellation_reaches_the_asyncio_code_and_releases_its_lock(trio_
         assert not await client.leases()
 
 
-async def test_tasks_that_are_left_behind_release_their_locks(trio_asyncio):
+async def test_tasks_that_are_left_behind_release_their_locks():
     async def hold(client, held):
         async with client.lock("work"):
             held.set()
@@ -80,7 +75,7 @@ async def test_tasks_that_are_left_behind_release_their_locks(trio_asyncio):
         assert not await client.leases()
 
 
-async def test_the_asyncio_code_ends_with_the_member(trio_asyncio):
+async def test_the_asyncio_code_ends_with_the_member():
     async def main(client):
         node.end_block("it was removed")
         await asyncio.Event().wait()
@@ -91,19 +86,9 @@ async def test_the_asyncio_code_ends_with_the_member(trio_asyncio):
 
 
 @pytest.mark.slow
-async def test_an_enclosing_loop_is_used(trio_asyncio):
+async def test_an_enclosing_loop_is_used():
     async def main(client):
         return asyncio.get_running_loop()
 
     async with open_node() as node, trio_asyncio.open_loop() as loop:
         assert await aio.run_in_trio(node, main) is loop
-
-
-async def test_without_trio_asyncio_only_this_call_fails(tmp_path, monkeypatch):
-    (tmp_path / "trio_asyncio.py").write_text("raise AttributeError('no child watchers')")
-    monkeypatch.syspath_prepend(tmp_path)
-    monkeypatch.delitem(sys.modules, "trio_asyncio", raising=False)
-    async with open_node() as node, node.client() as client:
-        with pytest.raises(ImportError, match=r"trio-asyncio.*AttributeError: no child watchers"):
-            await aio.run_in_trio(node, lambda client: client.put("a", "1"))
-        assert await client.get("a") is None

@@ -202,9 +202,7 @@ class WebServer:
         self.ready, self.ended = trio.Event(), trio.Event()
 
     def run(self) -> None:
-        # `asyncio.run` is another one once trio-asyncio has been imported.
-        with asyncio.Runner(loop_factory=asyncio.SelectorEventLoop) as runner:
-            runner.run(self._main())
+        asyncio.run(self._main())
 
     async def _main(self) -> None:
         self._loop = asyncio.get_running_loop()

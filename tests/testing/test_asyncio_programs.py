@@ -4,10 +4,10 @@ import asyncio
 import subprocess
 import sys
 from contextlib import suppress
+from importlib import import_module
 
 import pytest
 
-from tests import asyncio_in_trio
 from trioetcd import LeaseLost, aio
 from trioetcd.testing import simulate
 
@@ -49,7 +49,7 @@ def test_a_seed_repeats_a_run_also_through_sets_of_tasks():
 
 @pytest.mark.slow
 def test_a_program_runs_in_a_process_that_has_imported_trio_asyncio():
-    asyncio_in_trio.needed()
+    import_module("trioetcd.process.trio_asyncio_adapter")
 
     async def program(cluster):
         async with cluster.client() as client:

@@ -9,7 +9,6 @@ import pytest
 import trio
 
 import trioetcd.aio
-from tests import asyncio_in_trio  # noqa: F401  asyncio's new loops run inside Trio, then
 from trioetcd.client import BarrierHeld, LeaseLost, put
 from trioetcd.testing import serve
 from trioetcd.wire.errors import KeyNotProvided

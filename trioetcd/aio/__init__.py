@@ -19,6 +19,9 @@ It has the same methods as `trioetcd.Client`, in the form of asyncio coroutines,
 and iterators.  Where the Trio client cancels a block, for example because a lease is lost, this
 client cancels the asyncio task that is inside the block.  If the task goes on working, its next
 call raises `LeaseLost`, and it is cancelled again.
+
+A Trio program that calls asyncio libraries gets the package trio-asyncio with
+`from trioetcd.aio import trio_asyncio`, which adapts the package to your Python.
 """
 
 from collections.abc import AsyncIterator, Awaitable, Callable, Sequence
@@ -40,6 +43,7 @@ if TYPE_CHECKING:
     from trioetcd.client.client import Client as Client
     from trioetcd.client.transport.tracing import Tracing
     from trioetcd.embedding.trio_node import Node as TrioNode
+    from trioetcd.process.trio_asyncio_adapter import trio_asyncio as trio_asyncio
     from trioetcd.server.config.node_settings import NodeSettings
     from trioetcd.wire.tls.settings import TLSSettings
 
@@ -119,10 +123,6 @@ async def run_in_trio[*Ts, T](
     node.  The function's result or exception is passed on, and cancelling this call cancels the
     function.  As with `asyncio.run`, each call gets an event loop of its own, unless the caller is
     inside `trio_asyncio.open_loop()`.
-
-    Raises:
-        ImportError: trio-asyncio cannot be imported, as is the case on Python 3.14.  The message
-            gives the reason.
     """
     if not is_in_trio():
         raise RuntimeError("this call is for Trio; an asyncio program uses trioetcd.aio.open_node")
@@ -144,3 +144,11 @@ def _asyncio_opener[**P, T](
 open_client = _asyncio_opener(opening.open_client)
 if not TYPE_CHECKING:
     Client = _proxy_of(trio_client.Client)
+
+    def __getattr__(name: str) -> object:
+        """Import trio-asyncio on first use, because that changes asyncio for the whole process."""
+        if name != "trio_asyncio":
+            raise AttributeError(f"module {__name__!r} has no attribute {name!r}")
+        from trioetcd.process.trio_asyncio_adapter import trio_asyncio
+
+        return trio_asyncio

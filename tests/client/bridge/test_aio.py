@@ -7,8 +7,8 @@ import pytest
 import trio
 
 import trioetcd.aio
-from tests import asyncio_in_trio
 from trioetcd import STM, LeaseLost, open_client
+from trioetcd.aio import trio_asyncio
 from trioetcd.client import put
 from trioetcd.testing import serve
 from trioetcd.wire.errors import KeyNotProvided, QuotaExceeded
@@ -18,7 +18,6 @@ pytestmark = pytest.mark.quick("trioetcd-", "3.5-uvloop")
 
 LOOPS = {
     "asyncio": asyncio.SelectorEventLoop,
-    "asyncio.run of trio-asyncio": None,  # which replaces it when it is imported
     "inside Trio": None,
 }
 if hasattr(asyncio, "ProactorEventLoop"):  # Windows has no uvloop
@@ -39,7 +38,6 @@ def asyncio_run(request):
 
     async def run(main):
         if request.param == "inside Trio":
-            trio_asyncio = asyncio_in_trio.needed()
             async with trio_asyncio.open_loop():
                 return await trio_asyncio.aio_as_trio(main)()
         return await trio.to_thread.run_sync(run_in_loop, main)

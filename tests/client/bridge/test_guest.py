@@ -22,7 +22,7 @@ def url():
 
 
 def new_loop():
-    """Of asyncio's own kind, also where trio-asyncio has been imported."""
+    """Of the same kind on every platform."""
     return asyncio.Runner(loop_factory=asyncio.SelectorEventLoop)
 
 
