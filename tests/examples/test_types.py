@@ -27,7 +27,7 @@ def test_pyright_finds_nothing(tmp_path: Path):
     settings = {
         "include": EXAMPLES,
         "typeCheckingMode": "strict",
-        "pythonVersion": "3.11",
+        "pythonVersion": "3.14",
     }
     (tmp_path / "pyrightconfig.json").write_text(json.dumps(settings))
     pyright = str(Path(sys.executable).with_name("basedpyright"))

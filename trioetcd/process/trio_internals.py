@@ -21,6 +21,7 @@ import random
 import sys
 import threading
 import warnings
+from annotationlib import Format
 from collections.abc import Iterator
 from contextlib import ExitStack, contextmanager
 from functools import cache
@@ -124,7 +125,8 @@ def _use_native_lock_in_tokens() -> None:
         init(queue, lock=native("RLock")())
 
     init = EntryQueue.__init__
-    inspect.signature(init).bind(None, lock=None)  # fails here, and not inside a run
+    signature = inspect.signature(init, annotation_format=Format.FORWARDREF)
+    signature.bind(None, lock=None)  # fails here, and not inside a run
     _replace(EntryQueue, __init__=init_with_native_lock)
 
 

@@ -13,6 +13,7 @@ from typing import Any
 
 import trio
 
+from trioetcd.client.annotations import signature_of
 from trioetcd.process import django_connections
 from trioetcd.process.signals import is_in_job
 from trioetcd.wire.support.tasks import split
@@ -41,7 +42,7 @@ class JobCaller:
         """Pass the argument even if it is optional.  Raises TypeError if there is no parameter."""
         try:
             with suppress(ValueError):  # a built-in function without a signature
-                inspect.signature(self.original, follow_wrapped=False).bind(None)
+                signature_of(self.original, follow_wrapped=False).bind(None)
         except TypeError:
             raise TypeError("a worker's function must take the job as its argument") from None
         self._function = self.original
@@ -50,7 +51,7 @@ class JobCaller:
         """Pass the argument even if it is optional, unless there is no parameter for it."""
         with suppress(TypeError):
             with suppress(ValueError):  # a built-in function without a signature
-                inspect.signature(self.original).bind(None)
+                signature_of(self.original).bind(None)
             self.require_argument()
 
     async def call(self, argument: Any) -> None:
@@ -162,7 +163,7 @@ def with_run_argument(function: Callable[..., object]) -> Callable[[Any], Any]:
 
 def _accepts(function: Callable[..., object], count: int, *, follow_wrapped: bool = True) -> bool:
     try:
-        inspect.signature(function, follow_wrapped=follow_wrapped).bind(*range(count))
+        signature_of(function, follow_wrapped=follow_wrapped).bind(*range(count))
     except TypeError:
         return False
     except ValueError:  # a built-in function without a signature

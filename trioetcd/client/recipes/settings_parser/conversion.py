@@ -20,8 +20,9 @@ from collections.abc import Callable, Mapping, Set
 from contextlib import suppress
 from dataclasses import MISSING, dataclass, replace
 from types import NoneType
-from typing import Any, Literal, get_args, get_type_hints
+from typing import Any, Literal, get_args
 
+from trioetcd.client.annotations import signature_of, type_hints_of
 from trioetcd.client.errors import InvalidSettings
 from trioetcd.client.recipes.settings_parser import hints, matching, scalars
 from trioetcd.client.recipes.settings_parser.entries import Entry, Unreadable, root_entry, unquoted
@@ -90,6 +91,8 @@ class _Conversion:
     def _union(self, kinds: list[Any], source: Source, default: Any) -> Any:
         """Convert to the first of these types that accepts the value, the likeliest first."""
         entry = source.entry
+        if not self.for_pydantic:
+            hints.require_defined(kinds, source.name)
         stored = float(entry.value) if isinstance(entry.value, float) else entry.value
         if isinstance(stored, bytes | str | int | float | None) and type(stored) in kinds:
             return stored
@@ -165,8 +168,8 @@ class _Conversion:
         is_named = hints.is_named_tuple(kind)
         if is_named:
             types = tuple(
-                get_type_hints(kind).get(one.name, Any)
-                for index, one in enumerate(inspect.signature(kind).parameters.values())
+                type_hints_of(kind).get(one.name, Any)
+                for index, one in enumerate(signature_of(kind).parameters.values())
                 if index < len(entries) or one.default is one.empty
             )
         elif kind is not tuple or not types or types[-1] is ...:
@@ -191,7 +194,7 @@ class _Conversion:
         kind = hints.class_of(hint)
         of_keys, of_values = hints.item_types(hint)
         required = getattr(hint, "__required_keys__", None)  # of a TypedDict
-        by_name = {} if required is None else get_type_hints(hint)
+        by_name = {} if required is None else type_hints_of(hint)
         defaults = default if isinstance(default, Mapping) else {}
         items = {} if source.entry.is_document else dict(defaults)
 

@@ -3,6 +3,7 @@
 import dataclasses
 import re
 import sys
+from annotationlib import ForwardRef
 from collections import Counter
 from collections.abc import Callable, Collection, Iterable, Mapping
 from dataclasses import MISSING, dataclass
@@ -21,6 +22,8 @@ from typing import (
     get_origin,
     get_type_hints,
 )
+
+from trioetcd.client.annotations import type_hints_of
 
 type Location = tuple[str | int, ...]  # names and indexes that lead into nested input
 _INPUT_VALIDATORS = ("BeforeValidator", "WrapValidator", "PlainValidator")
@@ -63,6 +66,20 @@ def is_named_tuple(kind: object) -> bool:
     return is_subclass(kind, tuple) and hasattr(kind, "_fields")
 
 
+def is_undefined(hint: Any) -> bool:
+    """Whether the type exists only for type checkers."""
+    return isinstance(hint, ForwardRef)
+
+
+def require_defined(kinds: Iterable[Any], name: str) -> None:
+    """Raises TypeError if a value for the field with this name could have an undefined type."""
+    if undefined := next(filter(is_undefined, kinds), None):
+        raise TypeError(
+            f"the type `{undefined.__forward_arg__}` of {name} is undefined at run time: import "
+            "what it needs outside `if TYPE_CHECKING`"
+        )
+
+
 def class_of(hint: Any) -> Any:
     """The class without its parameters."""
     return get_origin(hint) or hint
@@ -99,8 +116,19 @@ def alternatives(hint: Any) -> list[Any]:
         return alternatives(hint.type)
     if hint is object or isinstance(hint, TypeVar | str):
         return [Any]
-    inner = getattr(hint, "__supertype__", None) or getattr(hint, "__value__", None)
+    inner = getattr(hint, "__supertype__", None) or _aliased(hint)
     return [hint] if inner is None else alternatives(inner)  # a NewType, or a `type` statement
+
+
+def _aliased(hint: Any) -> Any:
+    """The value of a `type` statement, with the hint's arguments; None for any other hint."""
+    alias = class_of(hint)
+    try:
+        value = getattr(alias, "__value__", None)
+    except NameError:
+        return ForwardRef(alias.__name__)
+    parameters = getattr(alias, "__type_params__", ())
+    return _bound(value, dict(zip(parameters, get_args(hint), strict=False)))
 
 
 def type_name(hint: Any) -> str:
@@ -112,6 +140,7 @@ def type_name(hint: Any) -> str:
 def fields_of(kind: Any) -> list[Field]:
     """The fields that the class's constructor accepts.  A generic dataclass may have arguments."""
     if is_pydantic(kind):
+        _complete(kind)
         infos = kind.model_fields if hasattr(kind, "model_fields") else kind.__pydantic_fields__
         return [
             _pydantic_field(kind, name, info)
@@ -128,6 +157,14 @@ def fields_of(kind: Any) -> list[Field]:
         for name, one in kind.__dataclass_fields__.items()
         if one.init and (one in ordinary or isinstance(hints[name], dataclasses.InitVar))
     ]
+
+
+def _complete(kind: Any) -> None:
+    """Let pydantic find the classes that are defined after the class, as it does at first use."""
+    if hasattr(kind, "model_rebuild"):
+        kind.model_rebuild(raise_errors=False)
+    else:
+        sys.modules["pydantic.dataclasses"].rebuild_dataclass(kind, raise_errors=False)
 
 
 def _type_variables(hint: Any) -> dict[Any, Any]:
@@ -160,13 +197,10 @@ def _resolved_hints(kind: Any) -> dict[str, Any]:
     try:
         return get_type_hints(kind, include_extras=True)
     except NameError:
-        local = {
-            one.__name__: one
-            for field in dataclasses.fields(kind)
-            for one in (type(field.default), field.default_factory)
-            if isinstance(one, type)
-        }
-        return get_type_hints(kind, localns=local, include_extras=True)
+        fields = dataclasses.fields(kind) if dataclasses.is_dataclass(kind) else ()
+        defaults = [one for field in fields for one in (type(field.default), field.default_factory)]
+        classes = (one for one in (*vars(kind).values(), *defaults) if isinstance(one, type))
+        return type_hints_of(kind, {one.__name__: one for one in classes}, include_extras=True)
 
 
 def _dataclass_field(field: dataclasses.Field[Any], hint: Any) -> Field:
@@ -227,4 +261,4 @@ def is_in_environment(kind: Any, field: Field) -> bool:
 
 def is_not_required(typed_dict: Any, name: str) -> bool:
     """Whether an item is `NotRequired`; `__required_keys__` misses that if hints are strings."""
-    return get_origin(get_type_hints(typed_dict, include_extras=True)[name]) is NotRequired
+    return get_origin(type_hints_of(typed_dict, include_extras=True)[name]) is NotRequired

@@ -51,7 +51,8 @@ def find_entry(
 def _takes_keys_below(field: Field) -> bool:
     """A key below a single value, such as `limit/comment`, is a key without a field."""
     kinds = hints.alternatives(field.hint)
-    return field.parses_input or Any in kinds or any(map(hints.is_structured, kinds))
+    may_have_parts = Any in kinds or any(map(hints.is_undefined, kinds))
+    return field.parses_input or may_have_parts or any(map(hints.is_structured, kinds))
 
 
 def is_whole_item(hint: Any, path: str, entry: Entry) -> bool:
