@@ -72,6 +72,7 @@ class Entry:
     word: str
     module: str  # relative to the catalog's package; `module:LIST` if the list is not `COMMANDS`
     since: Release  # that introduces the word: an abbreviation belongs to the oldest command
+    is_short: bool = False  # all these commands end within moments; see `lazy_imports.py`
 
 
 class Catalog[Run]:
@@ -109,8 +110,7 @@ class Catalog[Run]:
         """
         if not words:
             return None, []
-        first = {word: entry.since for word, entry in self.entries.items()}
-        commands = self.commands_of(_complete(words[0], first))
+        commands = self.commands_of(self._completed(words[0]))
         within = {one.path[1]: one.since for one in commands if len(one.path) > 1}
         for command in commands:
             if len(words) > 1 and command.path[1:] == (_complete(words[1], within),):
@@ -118,6 +118,15 @@ class Catalog[Run]:
         if commands and len(commands[0].path) == 1:
             return commands[0], commands[1:]
         return None, commands
+
+    def _completed(self, first_word: str) -> str:
+        return _complete(first_word, {word: entry.since for word, entry in self.entries.items()})
+
+    def is_short(self, arguments: Sequence[str], flags: Flags) -> bool:
+        """Whether a command line names a short command.  This imports none of the commands."""
+        words = CommandWords(flags, unknown_take_values=True).find(arguments)
+        entry = self.entries.get(self._completed(words[0])) if words else None
+        return entry is not None and entry.is_short
 
     def resolve(self, arguments: Sequence[str], flags: Flags) -> Resolution[Run]:
         """Find the command in a command line; `flags` are the program's global flags.

@@ -11,7 +11,7 @@ from collections.abc import Iterator, Sequence
 from contextlib import contextmanager, suppress
 from importlib import import_module
 
-from trioetcd.cli import ETCD_NAMES, help_pages, hints
+from trioetcd.cli import ETCD_NAMES, help_pages, hints, lazy_imports
 from trioetcd.cli.standard_streams import (
     OutputLost,
     discard_output,
@@ -44,6 +44,7 @@ def main(arguments: Sequence[str] | None = None, name: str = "trioetcd") -> int:
 
     `name` is the program's file name.  Without `arguments`, both are those of the process.
     """
+    owns_process = arguments is None
     if arguments is None:
         ensure_utf8()
         open_closed_streams()
@@ -55,7 +56,7 @@ def main(arguments: Sequence[str] | None = None, name: str = "trioetcd") -> int:
         if name.partition("-")[0] == "etcd":
             _show_as([name, *arguments])
     try:
-        return _run(arguments, name)
+        return _run(arguments, name, owns_process)
     except OutputLost as lost:
         discard_output()
         if str(lost):
@@ -71,15 +72,15 @@ def _show_as(command: Sequence[str]) -> None:
         os_processes.set_process_title(command)
 
 
-def _run(arguments: Sequence[str], name: str) -> int:
+def _run(arguments: Sequence[str], name: str, owns_process: bool) -> int:
     name = name.partition("-")[0]  # installers keep releases side by side: etcdctl-3.6.0
     if name == "etcd" and arguments and arguments[0] in PROXIES:
         return _start(arguments[0], arguments[1:], f"etcd {arguments[0]}")
     if name in ETCD_NAMES:
-        return _start(ETCD_NAMES[name], arguments, name)
+        return _start(ETCD_NAMES[name], arguments, name, owns_process)
     match list(arguments):
         case [command, *words] if command in PROGRAMS:
-            return _start(command, words, f"trioetcd {command}")
+            return _start(command, words, f"trioetcd {command}", owns_process)
         case ["version" | "--version"]:
             from trioetcd.cli.version import version_text
 
@@ -112,7 +113,7 @@ def _program_of_flag(word: str) -> str:
     return hints.did_you_mean([f"trioetcd {program} --{name} ..." for program in programs])
 
 
-def _start(command: str, arguments: Sequence[str], program: str) -> int:
+def _start(command: str, arguments: Sequence[str], program: str, owns_process: bool = False) -> int:
     """Import one of PROGRAMS and run it; `program` is its name in help texts and errors."""
     if page := help_pages.asked_for(command, arguments, program):
         say(page)
@@ -125,6 +126,8 @@ def _start(command: str, arguments: Sequence[str], program: str) -> int:
     function = command.replace("-", "_")
     module = f"proxies.{function}" if command in PROXIES else f"{command}.main"
     with loading():
+        if command == "ctl" and owns_process:
+            lazy_imports.enable_for_short_command(arguments)
         run = getattr(import_module(f"trioetcd.cli.{module}"), function)
     return int(run(arguments, program))
 

@@ -28,10 +28,10 @@ CATALOG = Catalog[Run](
     "trioetcd.cli",
     {
         "Read and write keys": (
-            Entry("get", "ctl.commands.keys", since=ETCD),
-            Entry("put", "ctl.commands.keys", since=ETCD),
-            Entry("del", "ctl.commands.keys", since=ETCD),
-            Entry("txn", "ctl.commands.txn", since=ETCD),
+            Entry("get", "ctl.commands.keys", since=ETCD, is_short=True),
+            Entry("put", "ctl.commands.keys", since=ETCD, is_short=True),
+            Entry("del", "ctl.commands.keys", since=ETCD, is_short=True),
+            Entry("txn", "ctl.commands.txn", since=ETCD, is_short=True),
             Entry("watch", "ctl.commands.watch", since=ETCD),
         ),
         "See and undo changes": (
@@ -41,7 +41,7 @@ CATALOG = Catalog[Run](
         ),
         "Check the cluster": (
             Entry("doctor", "tools.doctor.examination", since=(0, 1)),
-            Entry("endpoint", "ctl.commands.endpoint", since=ETCD),
+            Entry("endpoint", "ctl.commands.endpoint", since=ETCD, is_short=True),
             Entry("top", "tools.monitor.top", since=(0, 1)),
             Entry("clients", "tools.monitor.clients", since=(0, 12)),
             Entry("ui", "tools.ui.command", since=(0, 2)),
@@ -51,10 +51,10 @@ CATALOG = Catalog[Run](
         "Manage disk space": (
             Entry("du", "tools.du.command", since=(0, 8)),
             Entry("reclaim", "tools.doctor.reclaim", since=(0, 2)),
-            Entry("compaction", "ctl.commands.keys", since=ETCD),
+            Entry("compaction", "ctl.commands.keys", since=ETCD, is_short=True),
             Entry("defrag", "ctl.commands.maintenance", since=ETCD),
-            Entry("alarm", "ctl.commands.maintenance", since=ETCD),
-            Entry("quota", "tools.quota", since=(0, 3)),
+            Entry("alarm", "ctl.commands.maintenance", since=ETCD, is_short=True),
+            Entry("quota", "tools.quota", since=(0, 3), is_short=True),
         ),
         "Back up and copy data": (
             Entry("snapshot", "ctl.commands.snapshot", since=ETCD),
@@ -64,21 +64,21 @@ CATALOG = Catalog[Run](
             Entry("make-mirror", "ctl.commands.mirror", since=ETCD),
         ),
         "Manage members": (
-            Entry("member", "ctl.commands.member", since=ETCD),
-            Entry("move-leader", "ctl.commands.maintenance", since=ETCD),
+            Entry("member", "ctl.commands.member", since=ETCD, is_short=True),
+            Entry("move-leader", "ctl.commands.maintenance", since=ETCD, is_short=True),
             Entry("migrate", "tools.doctor.migrate", since=(0, 2)),
             Entry("downgrade", "ctl.commands.maintenance", since=ETCD),
         ),
         "Manage users and roles": (
-            Entry("auth", "ctl.commands.auth", since=ETCD),
-            Entry("user", "ctl.commands.auth", since=ETCD),
-            Entry("role", "ctl.commands.auth", since=ETCD),
+            Entry("auth", "ctl.commands.auth", since=ETCD, is_short=True),
+            Entry("user", "ctl.commands.auth", since=ETCD, is_short=True),
+            Entry("role", "ctl.commands.auth", since=ETCD, is_short=True),
         ),
         "Use leases, locks and elections": (
             Entry("lease", "ctl.commands.lease", since=ETCD),
             Entry("lock", "ctl.commands.lock", since=ETCD),
             Entry("elect", "ctl.commands.lock", since=ETCD),
-            Entry("locks", "tools.monitor.locks", since=(0, 4)),
+            Entry("locks", "tools.monitor.locks", since=(0, 4), is_short=True),
         ),
         "Manage queues and scheduled jobs": (
             Entry("queue", "tools.jobs.queue", since=(0, 6)),
@@ -86,9 +86,9 @@ CATALOG = Catalog[Run](
             Entry("job-metrics", "tools.jobs.metrics", since=(0, 6)),
         ),
         "About this program": (
-            Entry("options", "ctl.commands.help", since=ETCD),
+            Entry("options", "ctl.commands.help", since=ETCD, is_short=True),
             Entry("completion", "completion.commands:CTL_COMMANDS", since=ETCD),
-            Entry("version", "ctl.commands.help", since=ETCD),
+            Entry("version", "ctl.commands.help", since=ETCD, is_short=True),
         ),
     },
 )
