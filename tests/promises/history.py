@@ -20,9 +20,11 @@ COMMITS = {
     "0.9.0": "0ae74e2e",
     "0.10.0": "d318782b",
     "0.11.0": "4502566f",
+    "0.12.0": "6d069f92",
 }
 RELEASES = tuple(COMMITS.values())
 LAST_RELEASE = RELEASES[-1]
+LAST_RELEASE_PYTHON = "3.11"  # the oldest Python that the last release supports
 
 
 def minor_of(version: str) -> int:
@@ -36,6 +38,12 @@ def unpack(commit: str, folder: Path, *paths: str) -> None:
         missing(f"commit {commit}; fetch the whole history: {archive.stderr.decode()}")
     folder.mkdir(exist_ok=True)
     subprocess.run(["tar", "-x", "-C", folder], input=archive.stdout, check=True)
+
+
+def upgrade_steps() -> str:
+    """The changelog's steps for the coming release, as one line."""
+    coming = (ROOT / "CHANGELOG.md").read_text("utf-8").split("\n## ")[1]
+    return " ".join(coming.partition("### Upgrading")[2].partition("\n### ")[0].split())
 
 
 def changed_files(root: Path) -> set[str]:

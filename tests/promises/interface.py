@@ -24,7 +24,7 @@ type Interface = dict[str, list[str] | None]
 RECORD = Path(__file__).with_name("interface.json")
 # What the last release's manual shows and today's code lacks, and the words with which
 # CHANGELOG.md announces that.
-REMOVED = {"trioetcd.client.Client.count": "`client.count` is removed"}
+REMOVED: dict[str, str] = {}
 
 
 def promised() -> Interface:

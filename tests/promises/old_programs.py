@@ -17,18 +17,16 @@ from tests.retries import ONLY_DEADLINES_MISSED
 
 OF_THE_RELEASE = ("README.md", "docs", "examples", "tests/examples", "tests/docs")
 OF_TODAY = (".venv", "scripts", "trioetcd", "actors", "wire", "conftest.py", "pyproject.toml")
+RETIRED = Path(__file__).with_name("retired")  # support modules that only released tests import
 # Text of the release's pages and examples, and what the changelog's steps turn it into.
 UPGRADE_STEPS: dict[str, dict[str, str]] = {  # by file
-    "docs/library/data.md": {"client.count(": "client.count_prefix("},
-    "docs/testing.md": {"store.count(": "store.count_prefix("},
-    "docs/ctl.md": {"ctl put mails/1 ": "ctl put mails/1700000000000000000 "},
+    "docs/library/clients.md": {"import trio_asyncio": "from trioetcd.aio import trio_asyncio"},
 }
 
 
 def run_released_programs(clone: Path, *arguments: str) -> int:
     """Run pytest in a clone that has the release's programs.  Returns how many tests passed."""
-    replaced = shutil.ignore_patterns("examples", "docs", "__pycache__")
-    shutil.copytree(ROOT / "tests", clone / "tests", ignore=replaced)
+    copy_todays_tests(clone, without=("examples", "docs"))
     unpack(LAST_RELEASE, clone, *OF_THE_RELEASE)
     for name in OF_TODAY:
         (clone / name).symlink_to(ROOT / name)
@@ -39,6 +37,14 @@ def run_released_programs(clone: Path, *arguments: str) -> int:
             text = text.replace(old, new)
         (clone / file).write_text(text, "utf-8")
     return run_pytest(clone, "--all-realtime", *arguments)
+
+
+def copy_todays_tests(clone: Path, without: tuple[str, ...]) -> None:
+    """Copy the folder `tests` without the names that match these patterns, and add `RETIRED`."""
+    ignore = shutil.ignore_patterns("__pycache__", *without)
+    shutil.copytree(ROOT / "tests", clone / "tests", ignore=ignore)
+    for module in RETIRED.glob("*.py"):
+        shutil.copy(module, clone / "tests")
 
 
 def run_pytest(clone: Path, *arguments: str) -> int:

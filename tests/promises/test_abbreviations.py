@@ -17,8 +17,11 @@ ETCD_WORDS = {
 }
 # The words that each release after the first has added, from the latest to the earliest.
 ADDED_WORDS = {
-    "ctl": ["du", "job-metrics queue schedule", "locks", "quota undo", "migrate reclaim ui"],
-    "util": ["du", "link-etcd3", "salvage", "backup link"],
+    "ctl": [
+        *("apply clients", "du", "job-metrics queue schedule", "locks", "quota undo"),
+        "migrate reclaim ui",
+    ],
+    "util": ["cluster", "du", "link-etcd3", "salvage", "backup link"],
 }
 
 

@@ -10,7 +10,7 @@ from contextlib import suppress
 
 import pytest
 
-from tests.promises.history import ROOT
+from tests.promises.history import ROOT, upgrade_steps
 from tests.promises.interface import RECORD, REMOVED, documented, exists, promised
 from trioetcd import open_node
 
@@ -27,9 +27,8 @@ def test_the_record_is_what_the_last_release_documents():
 
 
 def test_each_removal_is_announced_and_done(today):
-    unreleased = (ROOT / "CHANGELOG.md").read_text("utf-8").split("\n## ")[1]
     for name, announcement in REMOVED.items():
-        assert announcement in unreleased, name
+        assert announcement in upgrade_steps(), name
         assert name not in today
         assert not exists(name)
 

@@ -1,57 +1,59 @@
-"""The last release's tests of the clients, recipes, fixtures and commands pass on today's code.
+"""The last release's tests that use only documented names pass on today's code.
 
 `last_release.py` says what to do if one of them fails.
 """
 
-from functools import partial
+from pathlib import Path
 
 import pytest
 
-from tests.promises.last_release import EXPLAINED, LONG, MAY_SKIP, SUBJECTS, prepare
+from tests.promises.history import upgrade_steps
+from tests.promises.last_release import BREAKS, prepare
 from tests.promises.old_programs import run_pytest
 
 pytestmark = [pytest.mark.slow, pytest.mark.timeout(1800)]
 
 
+@pytest.fixture(scope="module")
+def clone(tmp_path_factory) -> Path:
+    return tmp_path_factory.mktemp("clone")
+
+
+@pytest.fixture(scope="module")
+def released(clone: Path, tmp_path_factory) -> list[str]:
+    """The IDs of the released tests, which are then ready to run in `clone`."""
+    return prepare(clone, tmp_path_factory.mktemp("release"))
+
+
 @pytest.fixture
-def run_released(tmp_path, monkeypatch):
-    """A function that runs pytest on the released tests, and returns how many have passed."""
-    monkeypatch.setenv("PYTHONPATH", str(tmp_path))  # their programs import the released helpers
-    return partial(run_pytest, tmp_path, *prepare(tmp_path))
+def run_released(clone: Path, released: list[str], monkeypatch):
+    """A function that runs pytest in the clone, and returns how many cases have passed."""
+    monkeypatch.setenv("PYTHONPATH", str(clone))  # some tests import their own file in a child
+    return lambda *arguments: run_pytest(clone, "-ptests.promises.skips", *arguments)
 
 
 @pytest.mark.core
-@pytest.mark.parametrize("subject", SUBJECTS)
-def test_the_released_quick_tests_pass(subject: str, run_released):
-    assert run_released("-m", "not slow", *SUBJECTS[subject].split()) > 100
+def test_the_released_quick_tests_pass(released, run_released):
+    assert run_released("-m", "not slow", *released) > 100
 
 
-@pytest.mark.parametrize("subject", SUBJECTS)
-def test_the_released_slow_tests_pass(subject: str, run_released):
-    paths = [*SUBJECTS[subject].split(), *(f"--ignore={path}" for path in LONG)]
-    assert run_released("-m", "slow and not realtime", *paths) > 0
-
-
-@pytest.mark.parametrize("path", LONG)
-def test_the_long_released_tests_pass(path: str, run_released):
-    assert run_released("-m", "not realtime", path) > 0
+def test_the_released_slow_tests_pass(released, run_released):
+    assert run_released("-m", "slow and not realtime", *released) > 0
 
 
 @pytest.mark.realtime
-@pytest.mark.parametrize("subject", SUBJECTS)
-def test_the_released_real_time_tests_pass(subject: str, run_released):
-    assert run_released("-m", "realtime", *SUBJECTS[subject].split()) > 0
+def test_the_released_real_time_tests_pass(released, run_released):
+    assert run_released("-m", "realtime", *released) > 0
 
 
-def test_a_released_test_that_is_skipped_fails(run_released, tmp_path):
-    (tmp_path / "tests/test_skipped.py").write_text("import pytest\ndef test_it(): pytest.skip()")
+def test_a_released_test_that_is_skipped_fails(run_released, clone: Path):
+    (clone / "tests/test_skipped.py").write_text("import pytest\ndef test_it(): pytest.skip()")
     with pytest.raises(AssertionError, match="test_it was skipped without an excuse"):
         run_released("tests/test_skipped.py")
 
 
-def test_each_explanation_names_a_released_test(tmp_path):
-    prepare(tmp_path)
-    for test in (*EXPLAINED, *MAY_SKIP):
-        path, _, name = test.partition("[")[0].partition("::")
-        assert (tmp_path / path).exists(), test
-        assert not name or f"def {name}" in (tmp_path / path).read_text("utf-8"), test
+@pytest.mark.core
+def test_each_break_names_a_released_test_and_a_step_of_the_changelog(released):
+    for start, step in BREAKS.items():
+        assert any(test.startswith(start.partition("[")[0]) for test in released), start
+        assert step in upgrade_steps(), start

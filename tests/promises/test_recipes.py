@@ -7,7 +7,7 @@ from contextlib import suppress
 
 import pytest
 
-from tests.promises.history import LAST_RELEASE
+from tests.promises.history import COMMITS, LAST_RELEASE
 from trioetcd import DoNotRetry, LeaseLost, RetryLater, blocking
 from trioetcd.client.recipes.queue.protocol.settlement import KEPT_ERRORS
 
@@ -44,10 +44,13 @@ for line in sys.stdin:
 
 
 @pytest.fixture
-def old(sources, etcd):
-    """A function that evaluates an expression in a process of the last release."""
+def old(request, sources, etcd):
+    """A function that evaluates an expression in a process of the last release.
+
+    A test can name another release's version as the fixture's parameter.
+    """
     command, pipe = [sys.executable, "-c", WORKER, etcd.url], subprocess.PIPE
-    source = sources[LAST_RELEASE]
+    source = sources[COMMITS[request.param] if hasattr(request, "param") else LAST_RELEASE]
     with subprocess.Popen(command, cwd=source, stdin=pipe, stdout=pipe, text=True) as worker:
 
         def evaluate(expression):
@@ -146,7 +149,9 @@ def test_the_last_release_leaves_no_error_of_a_retry_behind(old, etcd, kind, ord
 
 
 @both_kinds
+@pytest.mark.parametrize("old", ["0.11.0"], indirect=True)
 def test_plain_puts_that_an_old_worker_has_begun_are_finished(old, etcd, kind):
+    """Up to 0.11.0, every key below a queue's prefix was an item."""
     client, theirs = etcd.client, f"client.{kind}('jobs', retry_delay=0)"
     client.put("jobs/a", "crashed")
     lease_id = old(f"(held := {theirs}.take()).__enter__().lease.id")

@@ -1,4 +1,4 @@
-"""In the run of the last release's tests, only the skips that are excused by name pass."""
+"""In the run of the last release's tests, only the deliberate breaks are skipped."""
 
 import pytest
 
@@ -20,6 +20,17 @@ SKIPPING = {
 def test_a_skip_fails_unless_it_is_excused(pytester, monkeypatch, kind, excused, passes):
     monkeypatch.setenv("PYTEST_DISABLE_PLUGIN_AUTOLOAD", "1")
     pytester.makepyfile(test_old=f"import pytest\n{SKIPPING[kind]}", test_other="def test_it(): 0")
-    result = pytester.runpytest_inprocess(f"--may-skip={excused}", plugins=[skips])
+    monkeypatch.setattr(skips, "BREAKS", {excused: "a step"})
+    result = pytester.runpytest_inprocess(plugins=[skips])
     assert (result.ret == pytest.ExitCode.OK) == passes
     assert ("was skipped without an excuse" in result.stdout.str()) != passes
+
+
+@pytest.mark.slow
+def test_a_deliberate_break_is_skipped_with_its_step(pytester, monkeypatch):
+    monkeypatch.setenv("PYTEST_DISABLE_PLUGIN_AUTOLOAD", "1")
+    monkeypatch.setattr(skips, "BREAKS", {"test_old.py::test_broken": "Call `new`"})
+    pytester.makepyfile(test_old="def test_broken(): assert False\ndef test_kept(): pass")
+    result = pytester.runpytest_inprocess("-rs", plugins=[skips])
+    result.assert_outcomes(passed=1, skipped=1)
+    assert "the changelog's step with 'Call `new`'" in result.stdout.str()

@@ -19,9 +19,9 @@ from tests.interop.crossing.script import open_script
 from tests.interop.crossing.setups import SETUPS, Setup
 from trioetcd.cli.ctl.command import all_commands
 
-# Commands that may differ from the last release where that release differs from the model.  The
-# changelog announces each correction.
-CORRECTED = re.compile(r"export .*--since|history |du |import .*--dry-run|queue put |apply ")
+# The beginnings of commands that may differ from the last release where that release differs from
+# the model.  The changelog announces each correction.
+CORRECTED: tuple[str, ...] = ()
 # In a mixed cluster, these commands show which kind of member has responded.
 BY_MEMBER = re.compile(
     r"--stream|--at|--who|keep-alive|^(du|locks|snapshot|compaction|defrag|reclaim)\b"
@@ -74,7 +74,7 @@ def run_all(*checks: tuple[str, Iterator[str]]) -> None:
 def compare(row: Row, setup: Setup, current: Commands, control: Commands) -> Iterator[str]:
     (new, faults), (old, old_faults) = current.run(row), control.run(row)
     yield from faults
-    if old_faults and CORRECTED.match(row.line):
+    if old_faults and row.line.startswith(CORRECTED):
         return
     if setup.server == "mixed" and BY_MEMBER.search(row.line):
         return
