@@ -117,7 +117,16 @@ def test_the_summary_says_what_a_share_leaves_out(run, collected):
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize(("line", "shares"), [("# a change", 3), ("mark = pytest.mark.core", 1)])
+@pytest.mark.parametrize(
+    ("line", "shares"),
+    [
+        ("# a change", 3),
+        ("import os\nLIMIT = 1", 3),
+        ("mark = pytest.mark.core", 1),
+        ("\nfrom os import sep\n\ntype Name = str", 1),
+    ],
+    ids=["comment", "constant", "marker", "import and alias"],
+)
 def test_a_file_that_differs_from_the_last_release_comes_first(
     collected, pytester, monkeypatch, line, shares
 ):

@@ -25,6 +25,12 @@ COMMITS = {
 RELEASES = tuple(COMMITS.values())
 LAST_RELEASE = RELEASES[-1]
 LAST_RELEASE_PYTHON = "3.11"  # the oldest Python that the last release supports
+# Lines whose change is no reason to run a test file first: markers, empty lines, imports, `except`
+# clauses, aliases of types, and type variables.
+NEUTRAL_LINES = (
+    *(r"pytest\.mark\.", r"^[[:space:]]+$", r"^(from [a-z_.]+ )?import ", r"^ *except .*:"),
+    r"^(type )?[A-Z][a-z][A-Za-z]* = |TypeVar\(",
+)
 
 
 def minor_of(version: str) -> int:
@@ -47,12 +53,13 @@ def upgrade_steps() -> str:
 
 
 def changed_files(root: Path) -> set[str]:
-    """The files that differ from the last release's in more than markers. Without git, none do.
+    """The files that differ from the last release's in more than `NEUTRAL_LINES`.
 
-    In CI, the tests of earlier releases fail if the history is missing.
+    Without git, none do.  In CI, the tests of earlier releases fail if the history is missing.
     """
     if not (git := shutil.which("git")):
         return set()
-    diff = [git, "diff", "--numstat", "--no-renames", r"-Ipytest\.mark\.", RELEASES[-1]]
+    ignored = [f"-I{pattern}" for pattern in NEUTRAL_LINES]
+    diff = [git, "diff", "--numstat", "--no-renames", *ignored, RELEASES[-1]]
     lines = subprocess.run(diff, cwd=root, capture_output=True, text=True).stdout.splitlines()
     return {line.split("\t")[2] for line in lines if not line.startswith("0\t0\t")}
