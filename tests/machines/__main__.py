@@ -18,7 +18,7 @@ from collections.abc import Sequence
 from pathlib import Path
 
 from tests.machines import host
-from tests.machines.cache import Cache
+from tests.machines.cache import Cache, image_pythons
 from tests.machines.lab import ISOLATED, Lab, lab_folder
 from tests.machines.processes import ROOT, CommandFailed, report
 from tests.machines.stages import STAGES
@@ -55,7 +55,8 @@ def prepare(cache: Cache, stages: Sequence[str]) -> None:
     if "systemd" in stages:
         cache.patroni()
     if set(stages) - {"systemd"}:
-        cache.base_image()
+        for python in image_pythons():
+            cache.base_image(python)
     if set(stages) & {"kubernetes", "rollouts"}:
         cache.kubernetes()
 

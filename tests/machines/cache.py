@@ -7,6 +7,7 @@ from which it is built, and gets that name only when it is complete.
 
 import fcntl
 import hashlib
+import re
 import shutil
 import sys
 import tomllib
@@ -17,11 +18,10 @@ from tests.machines.processes import ROOT, report, run, write
 from tests.promises.history import RELEASES
 
 DEBIAN = "bookworm"
-DEBIAN_PYTHON = "3.11"
-IMAGE_PYTHON = "3.14"
+MACHINE_PYTHON = "3.15"  # as in docs/operate/install.md
 DOWNLOAD_SECONDS = 1800.0
 DEBIAN_PACKAGES = (
-    *("systemd", "dbus", "iproute2", "iptables", "procps", "curl", "python3-venv"),
+    *("systemd", "dbus", "iproute2", "iptables", "procps", "curl"),
     *("openssh-client", "openssh-server", "jq", "postgresql-15"),
     *("podman", "runc", "netavark", "aardvark-dns", "catatonit"),
     *("containerd", "containernetworking-plugins"),
@@ -55,13 +55,15 @@ class Cache:
         return self._item("debian", [DEBIAN], _bootstrap)
 
     def machine(self) -> Path:
-        """The root file system of a machine, with systemd and the container engines."""
-        inputs = [DEBIAN, *DEBIAN_PACKAGES, *MASKED_UNITS]
+        """The root file system of a machine, with systemd, Python and the container engines."""
+        inputs = [DEBIAN, MACHINE_PYTHON, *DEBIAN_PACKAGES, *MASKED_UNITS]
         return self._item("machine", inputs, lambda to: _install_machine(self.debian(), to))
 
-    def base_image(self) -> Path:
-        """A folder whose `root.tar` stands in for the image python:3.14-slim."""
-        return self._item("base-image", [DEBIAN, IMAGE_PYTHON], self._build_base_image)
+    def base_image(self, python: str) -> Path:
+        """A folder whose `root.tar` stands in for the slim image of this release of Python."""
+        return self._item(
+            "base-image", [DEBIAN, python], lambda to: self._build_base_image(python, to)
+        )
 
     def kubernetes(self) -> Path:
         """A folder whose `bin` has Kubernetes, Helm, CoreDNS and Go's etcd."""
@@ -71,20 +73,25 @@ class Cache:
 
     def wheels(self) -> Path:
         """Whatever pip needs for the project and its last release, on a machine and in an image."""
-        released = run("git", "-C", ROOT, "show", f"{RELEASES[-1]}:pyproject.toml")
-        wanted = ["podman-compose"]
-        for project in map(tomllib.loads, [(ROOT / "pyproject.toml").read_text(), released]):
-            wanted += [*project["build-system"]["requires"], *project["project"]["dependencies"]]
-        inputs = [DEBIAN_PYTHON, IMAGE_PYTHON, *wanted]
+        today, released = map(_requirements, _today_and_released("pyproject.toml"))
+        python, released_python = image_pythons()
+        wanted = {
+            (MACHINE_PYTHON, "podman-compose", *today),
+            (python, *today),
+            (released_python, *released),
+        }
+        inputs = sorted(map(" ".join, wanted))
         return self._item("wheels", inputs, lambda to: _download_wheels(wanted, to))
 
     def patroni(self) -> Path:
         """Whatever pip needs for Patroni on a machine."""
-        return self._item("patroni", [DEBIAN_PYTHON, PATRONI, *WITHOUT_WHEELS], _download_patroni)
+        return self._item("patroni", [MACHINE_PYTHON, PATRONI, *WITHOUT_WHEELS], _download_patroni)
 
-    def image(self, name: str, source_hash: str, build: Callable[[Path], None]) -> Path:
+    def image(
+        self, name: str, source_hash: str, python: str, build: Callable[[Path], None]
+    ) -> Path:
         """An image of the project. It replaces the earlier images with this name."""
-        inputs = [source_hash, self.base_image().name, self.wheels().name]
+        inputs = [source_hash, self.base_image(python).name, self.wheels().name]
         item = self._item(f"{name}-image", inputs, build)
         for other in set(self.folder.glob(f"{name}-image-????????")) - {item}:
             shutil.rmtree(other)
@@ -104,13 +111,13 @@ class Cache:
                 unfinished.rename(item)
         return item
 
-    def _build_base_image(self, to: Path) -> None:
+    def _build_base_image(self, python: str, to: Path) -> None:
         root = to / "root"
         to.mkdir()
         run("cp", "-a", self.debian(), root)
         shutil.rmtree(root / "usr/local")
-        python = ["--relocate-prefix=/usr/local", "--no-pyc", f"python={IMAGE_PYTHON}", "pip"]
-        _conda(root / "usr/local", *python)
+        options = ["--relocate-prefix=/usr/local", "--no-pyc"]
+        _conda(root / "usr/local", *options, f"python={python}", "pip")
         write(root / "etc/pip.conf", "[global]\nno-index = true\nfind-links = /wheels\n")
         # Like the real image, this one has no compiled files of the standard library.
         unwanted = ["__pycache__", "*.a", "./var/lib/apt/lists/*", "./etc/resolv.conf"]
@@ -124,6 +131,26 @@ class Cache:
             ".",
         )
         shutil.rmtree(root)
+
+
+def base_python(containerfile: str) -> str:
+    """The release of Python in the base image that this text of a Containerfile names."""
+    [python] = set(re.findall(r"(?m)^FROM python:([\d.]+)-slim", containerfile))
+    return python
+
+
+def image_pythons() -> list[str]:
+    """The releases of Python in today's image and in the last release's."""
+    return [base_python(text) for text in _today_and_released("deploy/Containerfile")]
+
+
+def _today_and_released(path: str) -> tuple[str, str]:
+    return (ROOT / path).read_text(), run("git", "-C", ROOT, "show", f"{RELEASES[-1]}:{path}")
+
+
+def _requirements(pyproject: str) -> list[str]:
+    project = tomllib.loads(pyproject)
+    return [*project["build-system"]["requires"], *project["project"]["dependencies"]]
 
 
 def _bootstrap(to: Path) -> None:
@@ -158,6 +185,10 @@ def _install_machine(debian: Path, to: Path) -> None:
     """
     isolated = ["unshare", "--mount", "--pid", "--kill-child", "chroot", str(to)]
     run(*isolated, "sh", "-ec", script, seconds=DOWNLOAD_SECONDS)
+    prefix = f"/opt/python{MACHINE_PYTHON}"  # the machines have no network for the guide's command
+    _conda(to / prefix[1:], f"--relocate-prefix={prefix}", f"python={MACHINE_PYTHON}")
+    for name in ("python3", f"python{MACHINE_PYTHON}"):
+        (to / "usr/local/bin" / name).symlink_to(f"{prefix}/bin/{name}")
     units = to / "etc/systemd/system"
     for unit in MASKED_UNITS:
         (units / unit).symlink_to("/dev/null")
@@ -174,14 +205,14 @@ def _conda(to: Path, *arguments: str) -> None:
     run(*create, "-p", to, *arguments, seconds=DOWNLOAD_SECONDS)
 
 
-def _download_wheels(requirements: list[str], to: Path) -> None:
-    for version in (DEBIAN_PYTHON, IMAGE_PYTHON):
-        _download(version, to, *requirements)
+def _download_wheels(wanted: set[tuple[str, ...]], to: Path) -> None:
+    for python, *requirements in wanted:
+        _download(python, to, *requirements)
 
 
 def _download_patroni(to: Path) -> None:
     _pip("wheel", "--no-deps", f"--wheel-dir={to}", *WITHOUT_WHEELS)
-    _download(DEBIAN_PYTHON, to, f"--find-links={to}", PATRONI)
+    _download(MACHINE_PYTHON, to, f"--find-links={to}", PATRONI)
 
 
 def _download(python: str, to: Path, *arguments: str) -> None:

@@ -5,7 +5,7 @@ import resource
 from pathlib import Path
 
 from tests.machines import manual
-from tests.machines.cache import IMAGE_PYTHON
+from tests.machines.cache import base_python
 from tests.machines.lab import Lab
 from tests.machines.machine import Machine
 from tests.machines.processes import report
@@ -37,15 +37,16 @@ def configure(machine: Machine) -> None:
     machine.write("/etc/containers/storage.conf", STORAGE)
 
 
-def set_up(lab: Lab, machine: Machine) -> None:
-    """Configure Podman, and import the stand-in for the base image."""
+def set_up(lab: Lab, machine: Machine, tree: str) -> None:
+    """Configure Podman, and import the stand-in for the base image of /share/TREE."""
+    python = _python_of(lab, tree)
     configure(machine)
     machine.write("/etc/containers/mounts.conf", "/share/wheels:/wheels\n")  # in place of PyPI
-    lab.add("base-image", lab.cache.base_image())
+    lab.add(f"python-{python}", lab.cache.base_image(python))
     machine.shell(f"""
         rm -f /etc/containers/registries.conf.d/*  # so that no short name leads to a registry
         podman import --change 'ENV PATH=/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin' \
-            /share/base-image/root.tar localhost/python:{IMAGE_PYTHON}-slim
+            /share/python-{python}/root.tar localhost/python:{python}-slim
     """)
 
 
@@ -58,10 +59,11 @@ def build(machine: Machine, tree: str) -> None:
 
 def archive(lab: Lab, machine: Machine, tree: str) -> str:
     """The path on the machine of an archive with the image of /share/TREE, whose tag is TREE."""
+    python = _python_of(lab, tree)
 
     def save(to: Path) -> None:
-        if machine.run("podman image exists trioetcd")[0]:
-            set_up(lab, machine)
+        if machine.run(f"podman image exists python:{python}-slim")[0]:
+            set_up(lab, machine, tree)
         build(machine, tree)
         machine.shell(f"""
             podman tag trioetcd {REPOSITORY}:{tree}
@@ -70,8 +72,12 @@ def archive(lab: Lab, machine: Machine, tree: str) -> str:
         """)
         (lab.share / "saved").rename(to)
 
-    lab.add(f"{tree}-image", lab.cache.image(tree, _digest(lab.share / tree), save))
+    lab.add(f"{tree}-image", lab.cache.image(tree, _digest(lab.share / tree), python, save))
     return f"/share/{tree}-image/image.tar"
+
+
+def _python_of(lab: Lab, tree: str) -> str:
+    return base_python((lab.share / tree / "deploy/Containerfile").read_text())
 
 
 def _digest(tree: Path) -> str:

@@ -7,7 +7,7 @@ from tests.machines.machine import Machine
 
 def run(lab: Lab) -> None:
     with lab.machines(1) as [machine]:
-        podman.set_up(lab, machine)
+        podman.set_up(lab, machine, "source")
         _run_one_member(machine)
         _run_compose(machine)
 
