@@ -1,19 +1,18 @@
 #!/usr/bin/env bash
-# Runs Debian's CPython for 64-bit ARM under QEMU, with this checkout's trioetcd.
+# Runs conda-forge's CPython for 64-bit ARM under QEMU, with this checkout's trioetcd.
 #
 #   ./scripts/arm.sh                                      only installs, in .venv-python/arm
 #   ./scripts/arm.sh -m trioetcd serve                    the arguments are Python's
 #   PAGE_BYTES=65536 ./scripts/arm.sh -m trioetcd serve   as on a kernel with larger pages
 #
-# It needs Debian and the .venv of ./scripts/test.sh, but not root.
+# It needs Debian, micromamba and the .venv of ./scripts/test.sh, but not root.
 set -euo pipefail
 root=$(realpath "$(dirname "$0")/..")
 home=$root/.venv-python/arm
 
-RELEASE=3.13
+RELEASE=3.15
 LOCK=$root/scripts/requirements.txt
-PACKAGES=("python$RELEASE-minimal" "libpython$RELEASE"-{minimal,stdlib} tcc libbz2-1.0 libc6 libexpat1
-    libffi8 libgcc-s1 liblzma5 libssl3t64 libstdc++6 libuuid1 libzstd1 zlib1g)
+PACKAGES=(tcc libc6 libgcc-s1 libstdc++6)
 
 qemu=("$home/qemu/usr/bin/qemu-aarch64" -cpu neoverse-n1 -L "$home")
 
@@ -22,6 +21,7 @@ install() {
     "$root/scripts/debian.sh" "$home/qemu" "$(dpkg --print-architecture)" qemu-user
     "$root/scripts/debian.sh" "$home" arm64 "${PACKAGES[@]}"
     ln -s usr/lib "$home/lib"
+    micromamba create -q -y --no-pyc -p "$home/python" --platform linux-aarch64 -c conda-forge "python=$RELEASE"
     "$root/.venv/bin/uv" pip install -q --python "$root/.venv" --target "$home/packages" \
         --python-platform aarch64-manylinux_2_36 --python-version $RELEASE --only-binary :all: \
         -r "$root/pyproject.toml" -c <(cat "$LOCK")
@@ -48,4 +48,4 @@ export PYTHONPATH=$root:$home/packages
 unset PYTHONDONTWRITEBYTECODE
 # The installation includes the server's bytecode: under QEMU, no test would wait for its compilation.
 [ $# -gt 0 ] || set -- -c 'import trioetcd.cli.serve.main'
-exec "${qemu[@]}" "$home/usr/bin/python$RELEASE" "$@"
+exec "${qemu[@]}" "$home/python/bin/python$RELEASE" "$@"

@@ -12,7 +12,7 @@ set -euo pipefail
 root=$(realpath "$(dirname "$0")/..")
 home=$(realpath -m "${TRIOETCD_WINDOWS:-$root/.venv-python/windows}")
 
-RELEASE=3.12
+RELEASE=3.14
 STEP_SECONDS=300 # for a step of the installation that runs under Wine, where it can hang
 LOCK=$root/scripts/requirements.txt
 PACKAGES=(wine wine64 libwine libz-mingw-w64 patchelf libc6 libgcc-s1 liblzma5 libstdc++6 libunwind8)
