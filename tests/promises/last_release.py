@@ -6,16 +6,19 @@ unedited, with today's fixtures and support modules.  If one of them fails, a pr
 """
 
 import shutil
+from itertools import chain
 from pathlib import Path
 
 from tests.promises.documented_tests import documented_tests
 from tests.promises.history import LAST_RELEASE, ROOT, unpack
 from tests.promises.old_programs import OF_TODAY, copy_todays_tests
 
-# The tests of the clients, the recipes, the fixtures and the commands.
-FOLDERS = [
-    f"tests/{name}" for name in ("blocking", "cli", "client", "compat", "embedding", "testing")
-]
+# The folders with the tests of what is public, in parts that each fit into one of CI's shares.
+PARTS = {
+    "client": ("tests/client/",),
+    "commands": ("tests/cli/",),
+    "others": ("tests/blocking/", "tests/compat/", "tests/embedding/", "tests/testing/"),
+}
 # The tests that are broken on purpose, by the beginning of their IDs.  Each is skipped, and has
 # words from its step under "Upgrading" in the changelog.
 BREAKS: dict[str, str] = {}
@@ -26,7 +29,7 @@ OF_THE_RELEASE = ("docs", "examples")  # some tests run the manual's code
 def prepare(clone: Path, release: Path) -> list[str]:
     """Unpack the last release in `release`, fill `clone`, and return the IDs of its tests."""
     unpack(LAST_RELEASE, release)
-    tests = documented_tests(release, FOLDERS)
+    tests = documented_tests(release, chain(*PARTS.values()))
     copy_todays_tests(clone, without=("test_*.py",))
     for file in {test.partition("::")[0] for test in tests}:
         (clone / file).parent.mkdir(parents=True, exist_ok=True)

@@ -8,7 +8,7 @@ from pathlib import Path
 import pytest
 
 from tests.promises.history import upgrade_steps
-from tests.promises.last_release import BREAKS, prepare
+from tests.promises.last_release import BREAKS, PARTS, prepare
 from tests.promises.old_programs import run_pytest
 
 pytestmark = [pytest.mark.slow, pytest.mark.timeout(1800)]
@@ -42,8 +42,10 @@ def test_the_released_slow_tests_pass(released, run_released):
 
 
 @pytest.mark.realtime
-def test_the_released_real_time_tests_pass(released, run_released):
-    assert run_released("-m", "realtime", *released) > 0
+@pytest.mark.parametrize("part", PARTS)
+def test_the_released_real_time_tests_pass(part: str, released, run_released):
+    tests = [test for test in released if test.startswith(PARTS[part])]
+    assert run_released("-m", "realtime", *tests) > 0
 
 
 def test_a_released_test_that_is_skipped_fails(run_released, clone: Path):
