@@ -47,12 +47,15 @@ FAST_ELECTION = ("--heartbeat-interval=20", "--election-timeout=200")
 def serve_command(kind: str) -> list[str]:
     """How to start a server of a kind; its flags follow.
 
-    `trioetcd:DIRECTORY` runs the source in that directory; `module:NAME` runs a module that
-    wraps trioetcd's command line; `arm:PAGE_BYTES` runs trioetcd under QEMU.
+    `trioetcd:DIRECTORY` runs the source in that directory; `installed:DIRECTORY` runs the
+    package of that virtual environment; `module:NAME` runs a module that wraps trioetcd's command
+    line; `arm:PAGE_BYTES` runs trioetcd under QEMU.
     """
     if kind.startswith("arm:"):
         pages = f"PAGE_BYTES={kind.partition(':')[2]}"
         return ["env", pages, str(ROOT / "scripts/arm.sh"), "-m", "trioetcd", "serve"]
+    if kind.startswith("installed:"):
+        return ["env", "-u", "PYTHONPATH", f"{kind.partition(':')[2]}/bin/trioetcd", "serve"]
     if kind.startswith("module:"):
         return [sys.executable, "-m", kind.partition(":")[2], "serve"]
     if kind.startswith("trioetcd:"):

@@ -11,16 +11,16 @@ import pytest
 from tests.interop.processes import Server, clean_environment, running, serve_command
 from tests.interop.snapshots import PEER_URL, fill, restored, state_of
 from tests.polling import wait_until
-from tests.promises.history import RELEASES
+from tests.promises.history import LAST_RELEASE, RELEASES
 from tests.promises.members import PATIENCE
 
 pytestmark = pytest.mark.realtime
 
 
 @pytest.fixture(scope="module", params=RELEASES[2:])
-def earlier(request, sources) -> str:
+def earlier(request, sources, last_release) -> str:
     """The kind of a member of each release that writes archives."""
-    return f"trioetcd:{sources[request.param]}"
+    return last_release if request.param == LAST_RELEASE else f"trioetcd:{sources[request.param]}"
 
 
 @pytest.fixture

@@ -1,6 +1,7 @@
 """The data of every release opens, and the last release shares clusters and data with this one.
 
-The source of each release comes from the repository, and runs with today's dependencies.
+The last release runs in an environment of its own, with its oldest Python and its locked
+dependencies.  The source of each earlier release runs with today's Python and dependencies.
 """
 
 import json
@@ -11,9 +12,9 @@ import pytest
 
 from tests.free_port import free_port
 from tests.interop.joining import join_and_replace
-from tests.interop.processes import running
-from tests.interop.snapshots import PEER_URL, fill, restored, save, state_of
-from tests.promises.history import RELEASES
+from tests.interop.processes import running, serve_command
+from tests.interop.snapshots import PEER_URL, fill, restored, run, save, state_of
+from tests.promises.history import LAST_RELEASE, LAST_RELEASE_PYTHON, RELEASES
 from tests.promises.members import client_of, replace
 from tests.system.cluster import cluster_of
 from tests.system.load import load_on
@@ -25,10 +26,16 @@ LONG = "n" * 600
 
 
 @pytest.mark.core
+def test_the_last_release_runs_on_its_own_python(last_release: str):
+    printed = run(*serve_command(last_release), "--version").stdout
+    assert f"Python {LAST_RELEASE_PYTHON}." in printed
+
+
+@pytest.mark.core
 @pytest.mark.parametrize("release", RELEASES)
 def test_data_directories_and_snapshots_open_whole(release, last_release, sources, tmp_path):
     """The directory is left by SIGKILL, so that its log is replayed."""
-    earlier = f"trioetcd:{sources[release]}"
+    earlier = last_release if release == LAST_RELEASE else f"trioetcd:{sources[release]}"
     with running(earlier, tmp_path / "member", ["--bcrypt-cost=4"], peer_url=PEER_URL) as server:
         fill(server)
         snapshot = save(server, tmp_path / "snapshot.db")
