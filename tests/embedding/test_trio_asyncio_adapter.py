@@ -153,6 +153,16 @@ use_trio_asyncio()
 assert not hasattr(asyncio, "AbstractChildWatcher")
 assert not hasattr(asyncio.events, "BaseDefaultEventLoopPolicy")
 """,
+    "a Python that the adapter does not know gets an ImportError": """
+import pytest
+del asyncio.events._BaseDefaultEventLoopPolicy
+async def main():
+    async with trioetcd.open_node() as node:
+        with pytest.raises(ImportError, match="needs trio-asyncio.*_BaseDefaultEventLoopPolicy"):
+            await trioetcd.aio.run_in_trio(node, lambda client: client.put("a", "1"))
+trio.run(main)
+assert not hasattr(asyncio, "AbstractChildWatcher")
+""",
     "a plain import fails only before ours": """
 try:
     import trio_asyncio

@@ -123,6 +123,9 @@ async def run_in_trio[*Ts, T](
     node.  The function's result or exception is passed on, and cancelling this call cancels the
     function.  As with `asyncio.run`, each call gets an event loop of its own, unless the caller is
     inside `trio_asyncio.open_loop()`.
+
+    Raises:
+        ImportError: trio-asyncio cannot be imported.  The message gives the reason.
     """
     if not is_in_trio():
         raise RuntimeError("this call is for Trio; an asyncio program uses trioetcd.aio.open_node")

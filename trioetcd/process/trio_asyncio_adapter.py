@@ -7,6 +7,7 @@ Source: trio_asyncio/_loop.py, _base.py; CPython Modules/_asynciomodule.c (enter
 """
 
 import asyncio
+import platform
 import types
 import warnings
 from _asyncio import _get_running_loop, _set_running_loop  # trio-asyncio replaces asyncio's getter
@@ -25,19 +26,27 @@ def _removed_base_classes() -> Iterator[None]:
 
     They are taken back, because other libraries test for them.
     """
-    vars(asyncio)["AbstractChildWatcher"] = object  # asyncio uses no child watcher
     _events.BaseDefaultEventLoopPolicy = _events._BaseDefaultEventLoopPolicy
+    vars(asyncio)["AbstractChildWatcher"] = object  # asyncio uses no child watcher
     try:
         yield
     finally:
         del vars(asyncio)["AbstractChildWatcher"], _events.BaseDefaultEventLoopPolicy
 
 
-# The warnings are about event loop policies, and a program could do nothing about them.
-with _removed_base_classes(), warnings.catch_warnings(action="ignore", category=DeprecationWarning):
-    import trio_asyncio as trio_asyncio
+try:
+    # The warnings are about event loop policies, and a program could do nothing about them.
+    with _removed_base_classes(), warnings.catch_warnings(action="ignore"):
+        import trio_asyncio as trio_asyncio
 
-    _DefaultPolicy: Callable[[], object] = getattr(asyncio, "DefaultEventLoopPolicy")  # noqa: B009
+        _DefaultPolicy: Callable[[], object] = getattr(asyncio, "DefaultEventLoopPolicy")  # noqa: B009
+except Exception as error:  # Python 3.16 is to remove those policies
+    raise ImportError(
+        "running asyncio code inside Trio needs trio-asyncio, which cannot be imported on "
+        f"Python {platform.python_version()} ({type(error).__name__}: {error}); "
+        "trioetcd.aio.open_node works without it",
+        name="trio_asyncio",
+    ) from error
 
 
 def _as_running_loop(method: Callable[..., Coroutine[Any, Any, None]]) -> Callable[..., Any]:
