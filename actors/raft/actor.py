@@ -13,13 +13,14 @@ leadership outlives it.
 
 from collections.abc import Awaitable, Callable, Sequence
 from dataclasses import dataclass
-from typing import Protocol
+from typing import Protocol, Self
 
 import trio
 
 from trioetcd.actors.kernel import Call, Inbox, Notice, Reply
 from trioetcd.actors.raft.driver import Driver
-from trioetcd.actors.raft.proposals import ProposalTiming
+from trioetcd.actors.raft.proposal_queue import Caller
+from trioetcd.actors.raft.proposal_timing import ProposalTiming
 from trioetcd.actors.raft.status import RaftStatus
 from trioetcd.actors.raft.types import (
     AppliedConfChanges,
@@ -60,6 +61,7 @@ class Propose(Call[Results]):
     entries: Sequence[bytes]
     timing: ProposalTiming | None = None  # set if the batch is timed
     term: int | None = None  # append only while this member leads in this term; never forward
+    callers: Sequence[Caller] = ()  # one for each entry, if its call can end before the reply
 
 
 @dataclass(frozen=True, slots=True)
@@ -67,6 +69,7 @@ class ProposeConfChange(Call[Results]):
     """Append one change of configuration; answered like `Propose`."""
 
     change: ConfChange  # has an id, by which the entry is recognized if another member appends it
+    callers: Sequence[Caller] = ()
 
 
 @dataclass(frozen=True, slots=True)
@@ -175,6 +178,18 @@ class RoomChanged(Notice):
     snapshot_room: int
 
 
+class _WaitingTask:
+    """`with`: the `Caller` of a proposal whose task may be cancelled."""
+
+    closed = False
+
+    def __enter__(self) -> Self:
+        return self
+
+    def __exit__(self, *_: object) -> None:
+        self.closed = True
+
+
 class RaftActor:
     """Handle of the raft actor."""
 
@@ -194,9 +209,15 @@ class RaftActor:
         """
         return self.status.unapplied <= 1
 
+    async def propose(self, entry: bytes, term: int | None = None) -> Results:
+        """Append one entry and return its result; `term` as in `Propose`."""
+        with _WaitingTask() as caller:
+            return await self.inbox.call(Propose([entry], term=term, callers=[caller]))
+
     async def propose_conf_change(self, change: ConfChange) -> Results:
         """Append one change of configuration and return its result."""
-        return await self.inbox.call(ProposeConfChange(change))
+        with _WaitingTask() as caller:
+            return await self.inbox.call(ProposeConfChange(change, [caller]))
 
     async def read_index(self) -> int:
         """Return a log index that makes a read linearizable once it is applied.
@@ -342,7 +363,7 @@ def handle(messages: list[object], driver: Driver, now: float) -> None:
             case ReadIndex(reply=reply):
                 readers.append(reply)
             case ProposeConfChange(change=change, reply=reply):
-                proposer.propose_conf_change(change, reply, now)
+                proposer.propose_conf_change(change, reply, now, message.callers)
             case TransferLeadership(to=to, reply=reply):
                 driver.transfer_leadership(to, reply, now)
             case CompactTo(index=index):

@@ -13,6 +13,16 @@ A follower proposes an entry again only if the first attempt can never be commit
   ends all proposals.
 
 Otherwise, if the leader that received an entry is lost, the entry's outcome is unknown.
+
+A member's proposals may fail, but they do not overtake each other. Three rules keep that order:
+
+1. While a forwarded proposal may still return to be sent again, newer ones are queued behind it.
+   That is the case from a change of the term until it is applied, returns or fails.
+2. A proposal is not sent again if a newer one may be in a log. That happens if its message was
+   lost, and a later message arrived.
+3. An entry whose call has ended does not leave the queue, and so is never sent again. Its client
+   may already have written a newer value through another member.
+
 Source: etcd server/etcdserver/v3_server.go (processInternalRaftRequestOnce, parseProposeCtxErr).
 """
 
@@ -20,10 +30,13 @@ import math
 from collections import deque
 from collections.abc import Callable, Sequence
 from dataclasses import dataclass
+from itertools import count
 from typing import NamedTuple, Protocol
 
 from trioetcd.actors.raft.core.errors import ConfChangeRefused, RaftRefusal, TooManyUncommitted
 from trioetcd.actors.raft.core.raft import Raft
+from trioetcd.actors.raft.proposal_queue import Caller, Proposal, ProposalQueue
+from trioetcd.actors.raft.proposal_timing import ProposalTiming
 from trioetcd.actors.raft.status import RaftStatus
 from trioetcd.actors.raft.types import (
     NO_NODE,
@@ -42,8 +55,6 @@ from trioetcd.wire.errors import LeaderChanged, NoLeader, RequestTimeout, Timeou
 
 # Clients give up a write after this and two election timeouts; etcd's value.
 REQUEST_TIMEOUT_SECONDS = 5.0
-MAX_BATCHES = 65_536  # queued while there is no leader
-MAX_BYTES = 64 << 20  # of queued entries: 5 s of puts at full speed, or 40 of the largest requests
 MAX_GROUPS = 65_536  # forwarded batches that are tracked at once
 FORGOTTEN_SECONDS = 300.0  # for a forwarded batch; clients have given up, whatever the settings
 
@@ -53,11 +64,14 @@ REFUSAL_OF_REASON: dict[int, type[RaftRefusal]] = {
 }
 
 
-class Proposal(Protocol):
+class Request(Protocol):
     """Entries that a client proposes, and the slot for their results."""
 
     @property
     def entries(self) -> Sequence[bytes]: ...
+
+    @property
+    def callers(self) -> Sequence[Caller]: ...
 
     @property
     def term(self) -> int | None:
@@ -69,24 +83,6 @@ class Proposal(Protocol):
 
     @property
     def reply(self) -> ReplySlot[Results]: ...
-
-
-@dataclass(frozen=True, slots=True)
-class _ResentProposal:
-    """A proposal whose earlier attempt can never be committed."""
-
-    entries: Sequence[bytes]
-    reply: ReplySlot[Results]
-    term: None = None
-    timing: None = None
-
-
-@dataclass(frozen=True, slots=True)
-class _ConfChangeProposal:
-    """A change of configuration in the queue."""
-
-    change: ConfChange
-    reply: ReplySlot[Results]
 
 
 @dataclass(frozen=True, slots=True)
@@ -106,7 +102,9 @@ class Proposer:
         self._core = core
         self._status = status
         self._timeout = REQUEST_TIMEOUT_SECONDS + 2 * core.config.election_timeout
-        self._queue: ProposalQueue[Proposal | _ConfChangeProposal] = ProposalQueue(self._timeout)
+        self._numbers = count(1)
+        self._queue = ProposalQueue()
+        self._last_appended = 0  # the number of the newest proposal that was appended here
         self.appended = AppendedProposals()
         self.forwarded = ForwardedProposals(request_id)
         # A leader whose connection broke, until it sends a message again.
@@ -116,66 +114,74 @@ class Proposer:
         self._has_connection_broken = False  # to that leader, since that proposal
         self._previous = _PreviousLeader()
 
-    def propose(self, proposal: Proposal, now: float, since: float | None = None) -> None:
-        """Append, forward or queue a proposal. `since` is when it arrived, if not just now."""
-        core, entries, reply = self._core, proposal.entries, proposal.reply
-        if proposal.term is not None and proposal.term != core.leading_term:
-            reply.refuse(LeaderChanged())
-            return
-        if self.lost_leader is not None:
-            self._enqueue(proposal, now, since)
-            return
-        try:
-            first = core.propose(entries, now)
-        except RaftRefusal as refusal:
-            if refusal.is_temporary:
-                self._enqueue(proposal, now, since)
-            else:
-                self._status.proposals_failed += len(entries)
-                reply.refuse(refusal.client_error())
-        else:
-            if first:
-                last = first + len(entries) - 1
-                batch = AppendedBatch(first, last, core.term, reply, proposal.timing)
-                self.appended.append(batch, now)
-            else:
-                self._track_forwarded(entries, reply, now)
+    def propose(self, request: Request, now: float) -> None:
+        """Append, forward or queue entries."""
+        proposal = Proposal(
+            next(self._numbers),
+            now,
+            request.reply,
+            request.entries,
+            request.callers,
+            request.term,
+            request.timing,
+        )
+        self._submit(proposal, now)
 
     def propose_conf_change(
         self,
         change: ConfChange,
         reply: ReplySlot[Results],
         now: float,
-        since: float | None = None,
+        callers: Sequence[Caller] = (),
     ) -> None:
         """Like `propose`, for one change of configuration."""
-        core = self._core
+        self._submit(Proposal(next(self._numbers), now, reply, callers=callers, change=change), now)
+
+    def _submit(self, proposal: Proposal, now: float) -> None:
+        """Send a new proposal, or queue it. A leader's own decisions wait for no client's write."""
+        is_held = proposal.term is None and (self._queue.waiting or self._must_wait(now))
+        if is_held or not self._send(proposal, now):
+            self._enqueue(proposal, now)
+
+    def _must_wait(self, now: float) -> bool:
+        """Whether the way to the leader is broken, or an older proposal may return (rule 1)."""
         if self.lost_leader is not None:
-            self._enqueue(_ConfChangeProposal(change, reply), now, since)
-            return
+            return True
+        forwarded = self.forwarded
+        return bool(forwarded.groups) and forwarded.may_return(self._core.term, now - self._timeout)
+
+    def _send(self, proposal: Proposal, now: float) -> bool:
+        """Append, forward or refuse a proposal; returns False if it has to wait."""
+        core, reply, change = self._core, proposal.reply, proposal.change
+        if proposal.term is not None and proposal.term != core.leading_term:
+            reply.refuse(LeaderChanged())
+            return True
         try:
-            index = core.propose_conf_change(change, now)
+            if change is None:
+                first = core.propose(proposal.entries, now)
+            else:
+                first = core.propose_conf_change(change, now)
         except RaftRefusal as refusal:
             if refusal.is_temporary:
-                self._enqueue(_ConfChangeProposal(change, reply), now, since)
-            else:
-                reply.refuse(refusal.client_error())
-            return
-        if index:
-            self.appended.append(AppendedBatch(index, index, core.term, reply), now)
-        else:
-            self._track_forwarded([change], reply, now)
+                return False
+            self._status.proposals_failed += len(proposal.entries)
+            reply.refuse(refusal.client_error())
+            return True
+        if not first:
+            self._track_forwarded(proposal, now)
+            return True
+        last = core.log.last_index
+        self.appended.append(AppendedBatch(first, last, core.term, reply, proposal.timing), now)
+        if proposal.term is None:
+            self._last_appended = proposal.number
+        return True
 
     def applied(self, entries: Sequence[Entry], results: Results, now: float) -> None:
         """Pass the results of applied entries to the callers that wait for them."""
         if self.appended.batches:
             self.appended.answer(entries, results, now)
         if self.forwarded.groups:
-            for proposal in self.forwarded.answer(entries, results):
-                if now - proposal.since < self._timeout:
-                    self._propose_again(proposal, now)
-                else:  # its client has given up, and would not expect it any more
-                    proposal.reply.refuse(RequestTimeout())
+            self._propose_again(self.forwarded.answer(entries, results), now)
 
     def give_up(self) -> None:
         """Refuse what may be in a log: a leader's snapshot hides whether it was applied."""
@@ -184,15 +190,13 @@ class Proposer:
 
     # Forwarded proposals
 
-    def _track_forwarded(
-        self, proposals: Sequence[bytes | ConfChange], reply: ReplySlot[Results], now: float
-    ) -> None:
-        """Recognize these entries by their request ids when they are applied here."""
+    def _track_forwarded(self, proposal: Proposal, now: float) -> None:
+        """Recognize the proposal's entries by their request ids when they are applied here."""
         core = self._core
         self._sent_to, self._sent_term = core.leader, core.term
         self._has_connection_broken = False
         token, is_bound = core.forwarder.token, bool(core.forwarder.term)
-        self.forwarded.expect(token, proposals, core.term, reply, now, is_bound=is_bound)
+        self.forwarded.expect(token, proposal, core.term, now, is_bound=is_bound)
 
     def declined(self, message: Message, now: float) -> None:
         """Propose the entries of a declined message again, or refuse them if that is of no use.
@@ -204,20 +208,21 @@ class Proposer:
         if refusal is None and message.sender == core.leader and message.term == core.term:
             # It has stopped leading, and the next leader is not known yet.
             self.lost_leader = core.leader
-        for proposal in self.forwarded.withdraw(message.context):
-            if refusal is None:
-                self._propose_again(proposal, now)
-            else:
+        proposals = self.forwarded.withdraw(message.context)
+        if refusal is None:
+            self._propose_again(proposals, now)
+        else:
+            for proposal in proposals:
                 proposal.reply.refuse(refusal.client_error())
 
-    def _propose_again(self, proposal: DeclinedProposal, now: float) -> None:
-        proposals, reply, since = proposal
-        for change in proposals:
-            if isinstance(change, ConfChange):  # a change travels alone
-                self.propose_conf_change(change, reply, now, since)
-        entries = [entry for entry in proposals if isinstance(entry, bytes)]
-        if entries:
-            self.propose(_ResentProposal(entries, reply), now, since)
+    def _propose_again(self, proposals: list[Proposal], now: float) -> None:
+        """Queue proposals that can never be committed, and send what no longer has to wait."""
+        for proposal in proposals:
+            if now - proposal.since < self._timeout:
+                self._enqueue(proposal, now)
+            else:  # its client has given up, and would not expect it any more
+                proposal.reply.refuse(RequestTimeout())
+        self._propose_queued(now)
 
     def unreachable(self, peer: NodeID) -> None:
         """The connection to `peer` broke, so it cannot decline anything."""
@@ -246,7 +251,7 @@ class Proposer:
         """Propose what is queued if that is possible again. Called in every step."""
         if now >= self._previous.until:
             self._forget_previous()
-        if self._queue.waiting and self._core.accepts_proposals:
+        if self._queue.waiting:
             self._propose_queued(now)
 
     def leader_changed(self, leader: NodeID, now: float) -> None:
@@ -269,32 +274,26 @@ class Proposer:
         self._propose_queued(now)
 
     def _propose_queued(self, now: float) -> None:
-        self._refuse_expired(now)
-        for since, proposal in self._queue.take_all():
-            if isinstance(proposal, _ConfChangeProposal):
-                self.propose_conf_change(proposal.change, proposal.reply, now, since)
-            else:
-                self.propose(proposal, now, since)
+        """Send the queued proposals in order, up to the first that has to wait."""
+        queue = self._queue
+        while queue.waiting and self._core.leader and not self._must_wait(now):
+            proposal = queue.take_oldest()
+            if now - proposal.since >= self._timeout:
+                proposal.reply.refuse(NoLeader())
+            elif proposal.number < max(self._last_appended, self.forwarded.last_kept):  # rule 2
+                proposal.reply.refuse(LeaderChanged())
+            elif (wanted := proposal.without_ended_calls()) and not self._send(wanted, now):
+                queue.add(wanted)  # it fits, because it has just left
+                return
 
-    def _enqueue(
-        self, proposal: Proposal | _ConfChangeProposal, now: float, since: float | None
-    ) -> None:
+    def _enqueue(self, proposal: Proposal, now: float) -> None:
         """Queue a proposal, or refuse it if the queue is full even without expired ones."""
-        size = 0 if isinstance(proposal, _ConfChangeProposal) else sum(map(len, proposal.entries))
-        since = now if since is None else since
-        if self._queue.add(proposal, size, since):
-            return
-        self._refuse_expired(now)  # which frees capacity in the queue
-        if not self._queue.add(proposal, size, since):
-            proposal.reply.refuse(NoLeader())
-
-    def _refuse_expired(self, now: float) -> None:
-        """Refuse expired proposals.
-
-        Their clients may be gone, but an unanswered reply would stay in memory.
-        """
-        for proposal in self._queue.expired(now):
-            proposal.reply.refuse(NoLeader())
+        queue = self._queue
+        while not queue.add(proposal):
+            if now - queue.waiting[0].since < self._timeout:
+                proposal.reply.refuse(NoLeader())
+                return
+            queue.take_oldest().reply.refuse(NoLeader())
 
 
 class AppendedBatch(NamedTuple):
@@ -414,24 +413,15 @@ class AppendedProposals:
         self._uncommitted.clear()
 
 
-class DeclinedProposal(NamedTuple):
-    """Proposals of one caller that were forwarded, and can never be committed."""
-
-    proposals: Sequence[bytes | ConfChange]
-    reply: ReplySlot[Results]
-    since: float  # when they were sent
-
-
 class _Group(NamedTuple):
     """Entries that were sent to the leader together."""
 
     token: int  # number of the message
-    proposals: Sequence[bytes | ConfChange]
+    proposal: Proposal
     request_ids: Sequence[int]
     term: int  # term in which they were sent
     is_bound: bool  # no leader of another term appends them
-    reply: ReplySlot[Results]
-    since: float
+    sent_at: float
     found: dict[int, Result]  # results so far, by request id
 
 
@@ -442,7 +432,7 @@ class ForwardedProposals:
     entry of a later term is applied, those that were bound to their term can be proposed again, and
     the outcome of the others is unknown.
 
-    Invariant: a group is dropped as a whole, answered or forgotten; terms ascend.
+    Invariant: a group is dropped as a whole, answered or forgotten; terms and numbers ascend.
     """
 
     def __init__(self, request_id: Callable[[bytes], int]) -> None:
@@ -451,36 +441,40 @@ class ForwardedProposals:
         self._group_of: dict[int, int] = {}
         self._lost_term = 0  # what was sent up to this term cannot be declined any more
         self._applied_term = 0
+        self._last_settled = 0  # the number of the newest proposal that has left for good
+
+    @property
+    def last_kept(self) -> int:
+        """The number of the newest proposal that may be in a log, or on its way into one."""
+        newest = next(reversed(self.groups.values()), None)
+        return max(self._last_settled, newest.proposal.number if newest else 0)
+
+    def may_return(self, term: int, expired: float) -> bool:
+        """Whether the newest group was sent before `term`, and later than the time `expired`."""
+        newest = next(reversed(self.groups.values()))
+        return newest.term < term and newest.sent_at > expired
 
     def expect(
-        self,
-        token: int,
-        proposals: Sequence[bytes | ConfChange],
-        term: int,
-        reply: ReplySlot[Results],
-        now: float,
-        *,
-        is_bound: bool = False,
+        self, token: int, proposal: Proposal, term: int, now: float, *, is_bound: bool = False
     ) -> None:
-        """Add proposals that were sent in `term`, in the message `token`."""
+        """Add a proposal that was sent in `term`, in the message `token`."""
         self._forget_old(now)
-        ids = [
-            one.id if isinstance(one, ConfChange) else self._request_id(one) for one in proposals
-        ]
+        change = proposal.change
+        ids = [*map(self._request_id, proposal.entries)] if change is None else [change.id]
         first = ids[0]
-        self.groups[first] = _Group(token, proposals, ids, term, is_bound, reply, now, {})
+        self.groups[first] = _Group(token, proposal, ids, term, is_bound, now, {})
         for one in ids:
             self._group_of[one] = first
 
     def _forget_old(self, now: float) -> None:
         while self.groups:
             first, oldest = next(iter(self.groups.items()))
-            if len(self.groups) < MAX_GROUPS and now - oldest.since < FORGOTTEN_SECONDS:
+            if len(self.groups) < MAX_GROUPS and now - oldest.sent_at < FORGOTTEN_SECONDS:
                 return
             self._forget(first)
-            _refuse(oldest.reply, RequestTimeout())
+            _refuse(oldest.proposal.reply, RequestTimeout())
 
-    def withdraw(self, token: int) -> list[DeclinedProposal]:
+    def withdraw(self, token: int) -> list[Proposal]:
         """Remove and return the proposals of a declined message: they will never be in a log."""
         found = {}
         for first, group in self.groups.items():
@@ -490,23 +484,19 @@ class ForwardedProposals:
                 found[first] = group
         return self._take(found)
 
-    def _take(self, found: dict[int, _Group]) -> list[DeclinedProposal]:
+    def _take(self, found: dict[int, _Group]) -> list[Proposal]:
+        """Remove groups that are in no log, and return their proposals."""
         for first in found:
-            self._forget(first)
-        return [
-            DeclinedProposal(group.proposals, group.reply, group.since)
-            for group in found.values()
-            if not group.reply.done
-        ]
+            self._remove(first)
+        return [group.proposal for group in found.values() if not group.proposal.reply.done]
 
     def give_up(self) -> None:
         """Refuse everything: a leader's snapshot may include the proposals or not."""
-        for group in self.groups.values():
-            _refuse(group.reply, RequestTimeout())
-        self.groups.clear()
-        self._group_of.clear()
+        for first, group in list(self.groups.items()):
+            self._forget(first)
+            _refuse(group.proposal.reply, RequestTimeout())
 
-    def answer(self, entries: Sequence[Entry], results: Sequence[Result]) -> list[DeclinedProposal]:
+    def answer(self, entries: Sequence[Entry], results: Sequence[Result]) -> list[Proposal]:
         """Pass the results of applied entries to the callers that wait.
 
         Removes and returns the proposals that these entries show can never be committed.
@@ -521,7 +511,7 @@ class ForwardedProposals:
         self._give_up_lost()
         return outdated
 
-    def _take_outdated(self) -> list[DeclinedProposal]:
+    def _take_outdated(self) -> list[Proposal]:
         """Remove the groups that were bound to an earlier term, unless a part was applied."""
         return self._take(
             {
@@ -536,8 +526,8 @@ class ForwardedProposals:
         group.found[one] = result
         if len(group.found) == len(group.request_ids):
             self._forget(first)
-            if not group.reply.done:
-                group.reply.answer([group.found[each] for each in group.request_ids])
+            if not group.proposal.reply.done:
+                group.proposal.reply.answer([group.found[each] for each in group.request_ids])
 
     def lose_leaders(self, term: int) -> None:
         """Mark the leaders up to `term` as lost, with all that was sent to them."""
@@ -552,17 +542,25 @@ class ForwardedProposals:
         """
         while self.groups:
             first, group = next(iter(self.groups.items()))
-            if group.term > self._lost_term or group.term >= self._applied_term:
+            may_be_declined = group.term > self._lost_term and not group.is_bound
+            if may_be_declined or group.term >= self._applied_term:
                 break
             self._forget(first)
-            if not group.reply.done:
+            if not group.proposal.reply.done:
                 unknown = TimeoutLeaderFailure()
                 if group.found:  # the others may have been truncated
-                    group.reply.answer([group.found.get(one, unknown) for one in group.request_ids])
+                    group.proposal.reply.answer(
+                        [group.found.get(one, unknown) for one in group.request_ids]
+                    )
                 else:
-                    group.reply.refuse(unknown)
+                    group.proposal.reply.refuse(unknown)
 
     def _forget(self, first: int) -> None:
+        """Remove a group that was applied, or whose outcome is unknown."""
+        self._last_settled = max(self._last_settled, self.groups[first].proposal.number)
+        self._remove(first)
+
+    def _remove(self, first: int) -> None:
         for one in self.groups.pop(first).request_ids:
             self._group_of.pop(one, None)
 
@@ -575,85 +573,6 @@ class ForwardedProposals:
         except ConfChangeMalformed:
             return 0
         return change.id if isinstance(change, ConfChange) else 0
-
-
-class ProposalQueue[P]:
-    """Proposals that wait for a leader that accepts them, in order of arrival.
-
-    Invariant: `_bytes` is the sum of the queued sizes.
-    """
-
-    def __init__(self, seconds: float) -> None:
-        """A proposal expires after `seconds`: by then its client has given up."""
-        self._seconds = seconds
-        self.waiting: deque[tuple[float, int, P]] = deque()  # arrival, size in bytes, proposal
-        self._bytes = 0
-
-    def add(self, proposal: P, size: int, since: float) -> bool:
-        """Queue a proposal; returns False if the queue is full.
-
-        `size` is in bytes; a single proposal may be of any size.
-        """
-        if len(self.waiting) >= MAX_BATCHES or 0 < self._bytes > MAX_BYTES - size:
-            return False
-        self.waiting.append((since, size, proposal))
-        self._bytes += size
-        return True
-
-    def expired(self, now: float) -> list[P]:
-        """Remove the expired proposals and return them."""
-        expired = []
-        while self.waiting and now - self.waiting[0][0] >= self._seconds:
-            _, size, proposal = self.waiting.popleft()
-            self._bytes -= size
-            expired.append(proposal)
-        return expired
-
-    def take_all(self) -> list[tuple[float, P]]:
-        """Remove all proposals and return them in order, each with its time of arrival."""
-        waiting, self.waiting, self._bytes = self.waiting, deque(), 0
-        return [(since, proposal) for since, _, proposal in waiting]
-
-
-class ProposalTiming:
-    """The times at which a batch passed each stage, for the log of slow requests.
-
-    Times are Trio's. A stage that was not passed, or was passed on another member, is None.
-    """
-
-    __slots__ = ("applied", "committed", "proposed", "queued", "received", "written")
-
-    def __init__(self, received: float) -> None:
-        self.received = received  # by the API
-        self.queued: float | None = None  # when raft's actor received it
-        self.proposed: float | None = None  # when raft handed it to the log
-        self.written: float | None = None  # durable on this member
-        self.committed: float | None = None  # durable on enough members
-        self.applied: float | None = None
-
-    def durations(self, answered: float) -> dict[str, float]:
-        """Seconds spent in each stage that is known, in order.
-
-        Writing and replicating run concurrently, so "replicate" is only the time beyond
-        "fsync".
-        """
-        if self.queued is None:
-            return {"forward": answered - self.received}
-        stages = (
-            ("queue", self.queued),
-            ("propose", self.proposed),
-            ("fsync", self.written),
-            ("replicate", self.committed),
-            ("apply", self.applied),
-            ("send", answered),
-        )
-        found: dict[str, float] = {}
-        before = self.received
-        for name, ended in stages:
-            if ended is not None:
-                found[name] = max(ended - before, 0.0)
-                before = max(ended, before)
-        return found
 
 
 def _refuse(reply: ReplySlot[Results], error: Exception) -> None:

@@ -29,6 +29,7 @@ from tests.sim.real_storage import MountedLMDB, data_directories
 from tests.sim.workloads.admin import WORKER, add_users, change_permissions, maintain
 from tests.sim.workloads.client import KEYS, UNRECORDED, Client
 from tests.sim.workloads.locks import use_lock
+from tests.sim.workloads.pipelines import Pipelines
 from tests.sim.workloads.quotas import use_quotas
 from tests.sim.workloads.rpc import ROOT, enable_auth
 from trioetcd.actors.apply import actor as apply
@@ -541,6 +542,7 @@ FEATURES: dict[str, type[Feature]] = {
     "watches": Watches,
     "leases": Leases,
     "locks": Locks,
+    "pipelines": Pipelines,
     "compaction": Compaction,
     "maintenance": Maintenance,
     "auth": Auth,

@@ -93,6 +93,37 @@ def test_a_call_under_way_is_answered_as_soon_as_there_is_a_leader(
 
 
 @pytest.mark.slow
+@pytest.mark.parametrize("was_forwarded", [False, True])
+@pytest.mark.parametrize(
+    ("method", "fields"), [("KV/Put", {"key": b"key"}), ("KV/Compact", {"revision": 2})]
+)
+def test_a_write_that_was_given_up_does_not_reach_the_next_leader(was_forwarded, method, fields):
+    """A put shares a batch with other calls, and a compaction has a task of its own."""
+
+    async def play(cluster: Cluster) -> None:
+        leader, (near, other) = await roles(cluster)
+        async with cluster.connect(near) as connection:
+            await put(connection)
+            other.pause(2)  # which delays the election
+            if was_forwarded:
+                cluster.network.cut([near.name], [leader.name], one_way=True)
+            else:
+                leader.kill()
+                await trio.sleep(SOON)
+            with trio.move_on_after(0.1) as patience:
+                await connection.call(method, **fields)
+            assert patience.cancelled_caught
+            if was_forwarded:
+                leader.kill()
+            await trio.sleep(4)
+            await put(connection)
+        store = near.node.parts.store
+        assert (store.revision, store.compact_revision < 2) == (3, True)
+
+    run_scenario(1, play)
+
+
+@pytest.mark.slow
 def test_the_election_is_as_quick_with_tls_between_the_members():
     urls = {one.name: (f"https://{one.name}:2380",) for one in simple_settings(3)}
     settings = [

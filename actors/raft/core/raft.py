@@ -378,11 +378,6 @@ class Raft:
         return self.term if self.role_state.role is Role.LEADER else 0
 
     @property
-    def accepts_proposals(self) -> bool:
-        """Whether this member leads and appends proposals."""
-        return isinstance(self.role_state, Leader) and self.role_state.accepts_proposals
-
-    @property
     def soft_state(self) -> SoftState:
         return SoftState(self.term, self.leader, self.role_state.role)
 

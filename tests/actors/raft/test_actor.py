@@ -16,7 +16,7 @@ from trioetcd.actors.raft.core.config import Config
 from trioetcd.actors.raft.core.raft import Raft
 from trioetcd.actors.raft.core.ready import Write
 from trioetcd.actors.raft.driver import MAX_WAITING_TRANSFERS, Driver
-from trioetcd.actors.raft.proposals import MAX_BYTES
+from trioetcd.actors.raft.proposal_queue import MAX_BYTES
 from trioetcd.actors.raft.reads import MAX_OPEN_REQUESTS
 from trioetcd.actors.raft.types import (
     ConfChange,

@@ -4,6 +4,7 @@ import pytest
 
 from trioetcd.actors.apply.operation import header_field, request_id, tag_of, wrap
 from trioetcd.actors.kernel import Reply
+from trioetcd.actors.raft.proposal_queue import Proposal
 from trioetcd.actors.raft.proposals import (
     FORGOTTEN_SECONDS,
     MAX_GROUPS,
@@ -27,7 +28,8 @@ def sent(
     proposals: ForwardedProposals, *ids: int, term: int = 2, token: int = 1, now: float = 0.0
 ) -> Reply[Results]:
     reply: Reply[Results] = Reply()
-    proposals.expect(token, [put(one).data for one in ids], term, reply, now)
+    proposal = Proposal(ids[0], now, reply, [put(one).data for one in ids])
+    proposals.expect(token, proposal, term, now)
     return reply
 
 
@@ -90,7 +92,7 @@ async def test_what_was_declined_is_taken_back_once():
     returned = proposals.withdraw(8)
     assert [one.reply for one in returned] == together
     assert [one.since for one in returned] == [5.0, 6.0]
-    assert returned[0].proposals == [put(2).data, put(3).data]
+    assert returned[0].entries == [put(2).data, put(3).data]
     assert proposals.withdraw(8) == []
     proposals.answer([put(1), put(2)], [(1, b""), (2, b"")])
     assert before.done

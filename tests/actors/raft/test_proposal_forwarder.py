@@ -19,6 +19,7 @@ from trioetcd.actors.raft.core.ready import Write
 from trioetcd.actors.raft.driver import Driver
 from trioetcd.actors.raft.status import RaftStatus
 from trioetcd.actors.raft.types import (
+    PROPOSALS,
     ConfChange,
     ConfChangeType,
     ConfState,
@@ -61,6 +62,7 @@ class Member:
         self.driver = Driver(core, RaftStatus(node), self, self, self, request_id)
         self.core = core
         self.applied: list[int] = []  # request ids
+        self.proposed: set[int] = set()  # those of its own clients
         self._notices: list[object] = []  # for the next step
 
     def write(self, write: Write) -> None:
@@ -93,7 +95,9 @@ def entry_of(number: int) -> bytes:
 
 
 class Network:
-    def __init__(self, members: int, seed: int) -> None:
+    def __init__(self, members: int, seed: int, *, reorders_proposals: bool = False) -> None:
+        """A member's proposals share a stream, so they keep their order unless it is replaced."""
+        self._reorders_proposals = reorders_proposals
         self.rng = random.Random(seed)
         self.now = 0.0
         self.sent: list[Message] = []
@@ -104,6 +108,7 @@ class Network:
         first = self.proposed[-1].ids.stop if self.proposed else 1
         waiting = Waiting(first, size)
         self.proposed.append(waiting)
+        self.members[node].proposed.update(waiting.ids)
         entries = [entry_of(number) for number in waiting.ids]
         self.members[node].hear(Propose(entries, reply=waiting.reply))
         return waiting
@@ -111,7 +116,11 @@ class Network:
     def deliver(self, lost: float = 0.0) -> None:
         """One of the oldest messages; they may overtake each other a little."""
         if self.sent:
-            message = self.sent.pop(self.rng.randrange(min(4, len(self.sent))))
+            place = self.rng.randrange(min(4, len(self.sent)))
+            if self.sent[place].type in PROPOSALS and not self._reorders_proposals:
+                link = self.sent[place].sender, self.sent[place].to
+                place = [(one.sender, one.to) for one in self.sent].index(link)
+            message = self.sent.pop(place)
             if self.rng.random() >= lost:
                 self.members[message.to].hear(message)
 
@@ -140,11 +149,14 @@ class Network:
             leader.hear()
 
     def check(self) -> None:
-        """Every caller got one answer, and a true one; nothing is applied twice."""
+        """Every caller got one answer, and a true one; nothing is applied twice or late."""
         self.settle(20.0)
         applied = self.members[1].applied
         assert all(member.applied == applied for member in self.members.values())
         assert len(set(applied)) == len(applied)
+        for member in self.members.values():
+            own = [number for number in applied if number in member.proposed]
+            assert own == sorted(own) or self._reorders_proposals
         for waiting in self.proposed:
             if not waiting.heard:
                 continue  # the client's own deadline tells it
@@ -180,8 +192,9 @@ def test_transfers_alone_fail_nothing_and_repeat_nothing(seed: int):
 
 @pytest.mark.slow
 @pytest.mark.parametrize("seed", range(40))
-def test_nothing_is_applied_twice_whatever_is_lost(seed: int):
-    network = Network(3 + 2 * (seed % 2), seed)
+@pytest.mark.parametrize("reorders", [False, True])
+def test_nothing_is_applied_twice_whatever_is_lost(seed: int, reorders: bool):
+    network = Network(3 + 2 * (seed % 2), seed, reorders_proposals=reorders)
     network.settle(5.0)
     rng = network.rng
     for _ in range(STEPS):

@@ -1,7 +1,6 @@
 """Proposals on a follower: sent on, taken back, or kept while that would be in vain."""
 
 import random
-from collections.abc import Sequence
 
 import pytest
 
@@ -9,7 +8,8 @@ from trioetcd.actors.kernel import Reply
 from trioetcd.actors.raft.actor import Propose
 from trioetcd.actors.raft.core.config import Config
 from trioetcd.actors.raft.core.raft import Raft
-from trioetcd.actors.raft.proposals import DeclinedProposal, Proposer
+from trioetcd.actors.raft.proposal_queue import Proposal
+from trioetcd.actors.raft.proposals import Proposer
 from trioetcd.actors.raft.status import RaftStatus
 from trioetcd.actors.raft.types import (
     ConfChange,
@@ -28,27 +28,20 @@ PROMOTION = ConfChange(ConfChangeType.ADD_NODE, 3, id=9)
 class Tracker:
     """Stands in for `ForwardedProposals`, and records what was forwarded."""
 
+    groups, last_kept = (), 0  # it holds no newer proposal back
+
     def __init__(self) -> None:
-        self.sent: dict[int, list[DeclinedProposal]] = {}  # by message
+        self.sent: dict[int, list[Proposal]] = {}  # by message
         self.given_up = 0  # the last term whose leader is lost
 
     @property
     def forwarded(self) -> list[object]:
-        return [one for sent in self.sent.values() for each in sent for one in each.proposals]
+        return [one for sent in self.sent.values() for each in sent for one in each.entries]
 
-    def expect(
-        self,
-        token: int,
-        proposals: Sequence[bytes],
-        term: int,
-        reply: Reply[object],
-        now: float,
-        *,
-        is_bound: bool,
-    ) -> None:
-        self.sent.setdefault(token, []).append(DeclinedProposal(proposals, reply, now))
+    def expect(self, token: int, proposal: Proposal, term: int, now: float, is_bound: bool) -> None:
+        self.sent.setdefault(token, []).append(proposal)
 
-    def withdraw(self, token: int) -> list[DeclinedProposal]:
+    def withdraw(self, token: int) -> list[Proposal]:
         return self.sent.pop(token, [])
 
     def lose_leaders(self, term: int) -> None:

@@ -21,6 +21,10 @@ class UnrequestedWrite(Violation):
     """A change was applied twice, after its request was refused, or without any request."""
 
 
+class ReorderedWrite(Violation):
+    """A write was applied after one that its client had sent later on the same connection."""
+
+
 class SplitBrain(Violation):
     """Two groups of members acknowledge writes, each in a history of its own."""
 

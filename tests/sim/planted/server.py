@@ -13,6 +13,7 @@ from tests.sim.checks.violations import (
     MissedExpiry,
     NeedlessSurrender,
     OverlappingChanges,
+    ReorderedWrite,
     SelfInflictedDamage,
     SplitBrain,
     StaleRead,
@@ -31,6 +32,7 @@ from tests.sim.planted.bug import Bug, Edit
 
 VERDICTS = "trioetcd/server/healing/decision"
 CORE = "actors/raft/core"
+PROPOSER = "actors/raft/proposals.py"
 PIPELINE = "trioetcd/server/api/pipeline"
 
 
@@ -99,6 +101,15 @@ READS = [
 ]
 
 RAFT = [
+    Bug(
+        "write-overtakes-one-that-is-sent-again",
+        ReorderedWrite,
+        [
+            Edit(PROPOSER, "newest.term < term and newest.sent_at > expired", "False"),
+            Edit(PROPOSER, "max(self._last_appended, self.forwarded.last_kept)", "0"),
+        ],
+        _focus("deposed-leader,move-leader", "pipelines"),
+    ),
     _bug(
         "proposal-appended-in-later-term",
         UnrequestedWrite,
@@ -198,7 +209,7 @@ RAFT = [
     _bug(
         "result-of-overwritten-entry",
         LostWrite,
-        "actors/raft/proposals.py",
+        PROPOSER,
         "if entries[stop - 1].term == batch.term:",
         "if True:",
         _focus("deposed-leader"),

@@ -13,7 +13,7 @@ from tests.server.peer.cluster import three_members
 from trioetcd.actors.backend.engine import MemoryEngine
 from trioetcd.actors.kernel import InlineExecutor
 from trioetcd.actors.mvcc.ranges import SLICE_KEYS
-from trioetcd.actors.raft.proposals import ProposalTiming
+from trioetcd.actors.raft.proposal_timing import ProposalTiming
 from trioetcd.server.api.observe import request_summary
 from trioetcd.server.api.observe.request_summary import MAX_CHARACTERS, summarize
 from trioetcd.server.api.observe.slow_requests import MAX_LINES, SlowRequestLog

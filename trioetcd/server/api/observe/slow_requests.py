@@ -14,7 +14,7 @@ import trio
 from google.protobuf.message import DecodeError
 
 from trioetcd.actors.mvcc.txn_cursor import Cursor
-from trioetcd.actors.raft.proposals import ProposalTiming
+from trioetcd.actors.raft.proposal_timing import ProposalTiming
 from trioetcd.actors.raft.types import Entry, Result
 from trioetcd.server.api.observe.request_summary import summarize, summarize_message
 from trioetcd.wire.errors import EtcdError

@@ -20,7 +20,7 @@ from trioetcd.actors.auth.tokens import ANONYMOUS, Principal
 from trioetcd.actors.kernel import ActorStopped, Reply
 from trioetcd.actors.lease.ids import IDGenerator
 from trioetcd.actors.raft.actor import Propose, RaftActor
-from trioetcd.actors.raft.proposals import ProposalTiming
+from trioetcd.actors.raft.proposal_timing import ProposalTiming
 from trioetcd.actors.raft.types import Result, Results
 from trioetcd.server.api.observe.request_times import RequestTimes
 from trioetcd.server.api.observe.slow_requests import SlowRequestLog
@@ -118,7 +118,7 @@ class Proposals:
         began, result = trio.current_time(), None
         try:
             with trio.move_on_after(self.timeout):
-                [result] = await self.raft.inbox.call(Propose([data], term=term))
+                [result] = await self.raft.propose(data, term)
         except ActorStopped:
             raise Stopped from None
         finally:
@@ -183,7 +183,7 @@ class PendingProposals:
         timing = ProposalTiming(self._now())
         self._open[timing] = calls, charges
         reply = Reply(partial(self._applied, timing), partial(self._refused, timing))
-        message = Propose(entries, timing, reply=reply)
+        message = Propose(entries, timing, callers=calls, reply=reply)
         if self._raft.inbox.try_send(message, inline=self._raft.is_quiet):
             return
         if self._nursery is None:
