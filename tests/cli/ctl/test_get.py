@@ -16,3 +16,13 @@ async def test_a_stream_of_answers_is_shown_as_one(shape: str):
         whole = await terminal.run(*asked)
         assert await terminal.run(*asked, "--stream") == whole
         assert len(whole.out) > 3_000_000
+
+
+@pytest.mark.slow
+async def test_a_stream_is_sorted_by_a_target_but_refuses_an_order_as_in_etcd_3_7():
+    async with open_terminal() as terminal:
+        for key in "ba":
+            await terminal.run("put", key, "1")
+        asked = ("get", "", "--prefix", "--keys-only", "--stream", "--sort-by=CREATE")
+        assert (await terminal.run(*asked)).out.split() == ["b", "a"]
+        assert "custom sort orders" in (await terminal.run(*asked, "--order=ASCEND")).err

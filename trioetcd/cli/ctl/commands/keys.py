@@ -178,11 +178,16 @@ def range_request(parsed: Parsed, arguments: Sequence[str]) -> _Range:
         max_mod_revision=parsed.number("max-mod-rev"),
     )
     _sort(request, ORDERS[order], TARGETS[target], is_asked=bool(order or target))
+    if parsed.is_on("stream") and not order:
+        request.ClearField("sort_order")  # a stream refuses any order, but sorts by the target
     return request
 
 
 def _sort(request: _Range, order: int, target: int, *, is_asked: bool) -> None:
-    """Set the order as Go's client does: none for ascending keys; other targets ascend."""
+    """Set no order for ascending keys, as Go's client does.  Other targets ascend by default.
+
+    Without an order, etcd would apply the limit before it sorts.
+    """
     if not is_asked or (target == TARGETS["KEY"] and order == ORDERS["ASCEND"]):
         return
     request.sort_target = target  # type: ignore[assignment]
