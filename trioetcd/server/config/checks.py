@@ -332,6 +332,12 @@ def _check_enforced(given: Given, flag: str, prefix: str) -> None:
             f"remove --{flag} to serve clients without certificates"
         )
     if not given.get(f"{prefix}trusted-ca-file"):
+        if prefix and given.get("peer-auto-tls") and not given.get("peer-cert-file"):
+            raise ConfigError(
+                f"--{flag} cannot verify the certificates of --peer-auto-tls, because no CA has "
+                f"signed them: remove --{flag} to encrypt without authentication, or replace both "
+                "flags with --peer-certs-dir, whose certificates `trioetcd util certs` creates"
+            )
         setting = f"--{prefix}trusted-ca-file"
         if given.from_file:
             section = f"{prefix or 'client-'}transport-security"
