@@ -65,8 +65,24 @@ def refused_fields(reason: str) -> bytes:
 
 def canceled_fields(reason: str) -> bytes:
     """Return the fields that cancel a watch for this reason."""
+    return CANCELED + _reason_field(reason)
+
+
+def _reason_field(reason: str) -> bytes:
     text = reason.encode()
-    return CANCELED + b"\x32" + encode(len(text)) + text  # field 6, cancel_reason
+    return b"\x32" + encode(len(text)) + text  # field 6, cancel_reason
+
+
+def denied_fields(unsent_revision: int, *, reads_reason: bool) -> bytes:
+    """Return the fields that cancel a watch whose user has lost the permission.
+
+    etcd cancels an open watch only after a compaction.  So Go's client drops a cancellation without
+    a compact revision, and Go's proxy ignores it.  Unless a client is known to read the reason, it
+    therefore also gets the first revision that it was not sent, and can resume there without a gap.
+    """
+    if reads_reason:
+        return canceled_fields(DENIED)
+    return compacted_fields(max(unsent_revision, 1)) + _reason_field(DENIED)
 
 
 def go_error_text(error: EtcdError) -> str:

@@ -25,9 +25,9 @@ from trioetcd.actors.watch.encoding import (
     DENIED,
     NO_ID,
     Header,
-    canceled_fields,
     compacted_fields,
     cut,
+    denied_fields,
     frame,
     frames,
     id_field,
@@ -271,13 +271,15 @@ class WatchSet:
             self._end_unidentified(stream)
             yield
             return
-        denial = canceled_fields(DENIED)
         for watcher in list(stream.watchers.values()):
             end = OPEN_END if watcher.end is None else watcher.end
             if watcher.state is not State.COMPACTED and not readable.cover(watcher.key, end):
                 if is_guessed:
                     self._end_unidentified(stream)
                     return
+                is_synced = watcher.state is State.SYNCED
+                unsent = self.position + 1 if is_synced else watcher.next_revision
+                denial = denied_fields(unsent, reads_reason=stream.reads_reasons)
                 self._forget(watcher)
                 self._answer(stream, watcher.id_field + denial)
             yield

@@ -93,6 +93,7 @@ class Stream:
         "notified",
         "number",
         "reader",
+        "reads_reasons",
         "sink",
         "watchers",
     )
@@ -102,6 +103,7 @@ class Stream:
         self.client = client
         self.number = number
         self.reader: Reader | None = None
+        self.reads_reasons = False  # of cancellations; see `denied_fields`
         self.is_closed = False  # the client has gone, or the hub has stopped
         self.watchers: dict[int, Watcher] = {}
         self.next_id = 0

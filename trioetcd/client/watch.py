@@ -289,7 +289,7 @@ class Watching[T](Streaming):
         """The items that a message adds: new events, or a report of progress."""
 
     async def _canceled(self, answer: etcdserverpb.WatchResponse) -> None:
-        if not answer.compact_revision:
+        if answer.cancel_reason or not answer.compact_revision:
             if "no leader" in answer.cancel_reason:
                 return  # another member may have a leader
             raise _refusal(answer.cancel_reason)

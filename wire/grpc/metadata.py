@@ -39,6 +39,12 @@ def metadata_of(headers: Iterable[tuple[bytes, bytes]]) -> Metadata:
     return {key: tuple(values) for key, values in found.items()}
 
 
+def is_own_client(metadata: Metadata) -> bool:
+    """Whether a call comes from one of trioetcd's clients, commands or proxies."""
+    agent = metadata.get("user-agent", (b"",))[0]
+    return any(product.startswith(b"trioetcd") for product in agent.split())
+
+
 def _unbase64(value: bytes) -> bytes:
     try:
         return base64.b64decode(value + b"=" * (-len(value) % 4), validate=True)

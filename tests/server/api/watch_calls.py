@@ -38,8 +38,10 @@ class Call(BufferedStream):
 
 
 @asynccontextmanager
-async def calling(caller: Caller, path: str = WATCH) -> AsyncIterator[Call]:
-    call = Call(Context(path, caller.metadata, caller.peer))
+async def calling(
+    caller: Caller, path: str = WATCH, agent: bytes = b"trioetcd"
+) -> AsyncIterator[Call]:
+    call = Call(Context(path, {"user-agent": (agent,), **caller.metadata}, caller.peer))
     async with background_tasks() as nursery:
         nursery.start_soon(call.serve, caller.node.registry.methods[path.encode()])
         yield call

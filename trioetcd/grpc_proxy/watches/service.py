@@ -14,6 +14,7 @@ from trioetcd.grpc_proxy.watches.permission import WATCH, Verdict, check, identi
 from trioetcd.grpc_proxy.watches.sharing import Client, Range
 from trioetcd.server.api.pipeline.request_parser import parse_streamed
 from trioetcd.wire.errors import Compacted, EtcdError, Refused, Stopped, TooManyRequests
+from trioetcd.wire.grpc.metadata import is_own_client
 from trioetcd.wire.grpc.server.service import Method, ServerStream
 from trioetcd.wire.pb import etcdserverpb as pb
 
@@ -51,7 +52,9 @@ class WatchStream:
         self._sharing = feeds.sharing
         self._requests = requests
         self._nursery = nursery
-        self._client = Client(self, credentials_of(stream.context))
+        self._client = Client(
+            self, credentials_of(stream.context), is_own_client(stream.context.metadata)
+        )
         self._opening = trio.lowlevel.ParkingLot()  # where `_create` waits for a shared feed
         self._polling = trio.CancelScope()
 

@@ -20,8 +20,8 @@ from trioetcd.actors.watch.encoding import (
     CREATED,
     DENIED,
     NO_ID,
-    canceled_fields,
     compacted_fields,
+    denied_fields,
     frame,
     id_field,
 )
@@ -89,6 +89,7 @@ class Client:
 
     sink: Sink
     credentials: Headers
+    reads_reasons: bool = False  # of cancellations; see `denied_fields`
     user: User = ""  # of its next watcher
     watchers: dict[int, Watcher] = field(default_factory=dict)  # by id
     next_id: int = 0
@@ -276,7 +277,7 @@ class Sharing:
 
     def receive(self, feed: Feed, response: pb.WatchResponse) -> None:
         """Handle a response for a feed.  A feed that is not open afterwards needs a new watch."""
-        if response.compact_revision:
+        if response.compact_revision and not response.cancel_reason:
             self._compacted(feed, response)
         elif response.canceled:
             feed.is_open = False
@@ -307,7 +308,9 @@ class Sharing:
         """End the started watchers of a feed whose user has lost the permission."""
         for watcher in list(feed.watchers if feed.owner else feed.users):
             if watcher.source is not None:
-                self._end(watcher, header, canceled_fields(DENIED))
+                unsent = max(watcher.next, watcher.source.next)
+                denial = denied_fields(unsent, reads_reason=watcher.client.reads_reasons)
+                self._end(watcher, header, denial)
 
     def _compacted(self, feed: Feed, response: pb.WatchResponse) -> None:
         """End the watchers that need compacted revisions.  Their ids stay in use, as in etcd."""

@@ -148,6 +148,28 @@ async def test_a_watch_that_is_not_synced_gets_no_later_change(node, start: str,
     assert b"secret" not in {event.kv.value for one in responses for event in one.events}
 
 
+@pytest.mark.parametrize("start", ["synced", "blocked", "behind", "future"])
+async def test_another_client_is_told_the_first_revision_that_it_lacks(
+    node, start: str, autojump_clock
+):
+    """Go's client reports a cancellation only with a compact revision, and may resume there."""
+    root = await log_in(node, "root")
+    async with calling(await log_in(node, "alice"), agent=b"grpc-go/1.82.1") as call:
+        if start != "behind":
+            call.watch(start_revision=1000 if start == "future" else 2)
+        for _ in range(20):
+            await root.put(b"a", bytes(1 if start == "synced" else 200_000))
+        if start == "behind":
+            call.watch(start_revision=2)
+        await trio.testing.wait_all_tasks_blocked()
+        await apply_together(node, PUT, REVOKE, PUT)
+        *sent, last = [pb.WatchResponse.FromString(one) for one in await call.messages()]
+    assert (last.canceled, last.cancel_reason) == (True, DENIED)
+    received = [event.kv.mod_revision for one in sent for event in one.events]
+    assert received == list(range(1000 if start == "future" else 2, last.compact_revision))
+    assert last.compact_revision == {"synced": 22, "future": 1000}.get(start, len(received) + 2)
+
+
 @pytest.mark.parametrize("passes", range(8))
 async def test_a_loss_at_any_moment_of_a_creation_or_a_pause_of_the_hub(
     node, passes: int, autojump_clock

@@ -119,10 +119,10 @@ class WatchResponses:
         while (message := await self._stream.next()) is not None:
             response = self._caller.parse(etcdserverpb.WatchResponse, message)
             if response.canceled:
-                if response.compact_revision:
-                    raise Compacted
                 if response.cancel_reason == DENIED and not response.created:
                     raise PermissionDenied
+                if response.compact_revision:
+                    raise Compacted
                 raise Refused(Status.UNKNOWN, response.cancel_reason)
             if response.events:
                 return response

@@ -27,6 +27,7 @@ from trioetcd.server.api.pipeline.permissions import NotYetApplied, Permissions
 from trioetcd.server.api.pipeline.reads import Reads
 from trioetcd.server.api.pipeline.request_parser import parse_streamed
 from trioetcd.wire.errors import Compacted, EtcdError, Stopped
+from trioetcd.wire.grpc.metadata import is_own_client
 from trioetcd.wire.grpc.server.service import Registry, ServerStream, Stamped
 from trioetcd.wire.grpc.server.streaming_call import consume
 from trioetcd.wire.pb import etcdserverpb
@@ -60,6 +61,7 @@ class WatchService:
         async with trio.open_nursery() as nursery:
             sink = StreamSink(stream, client, nursery, lambda: self._hub.unblock(hub_stream))
             hub_stream: Stream = self._hub.open(sink, client)
+            hub_stream.reads_reasons = is_own_client(stream.context.metadata)
             client.watch_streams += 1
             try:
                 self._hub.readers.add(hub_stream, self._permissions.certified_name(stream.context))
