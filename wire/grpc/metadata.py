@@ -41,8 +41,13 @@ def metadata_of(headers: Iterable[tuple[bytes, bytes]]) -> Metadata:
 
 def is_own_client(metadata: Metadata) -> bool:
     """Whether a call comes from one of trioetcd's clients, commands or proxies."""
+    return has_user_agent(metadata, b"trioetcd")
+
+
+def has_user_agent(metadata: Metadata, beginning: bytes) -> bool:
+    """Whether a word of the user agent begins like this.  Programs may add words of their own."""
     agent = metadata.get("user-agent", (b"",))[0]
-    return any(product.startswith(b"trioetcd") for product in agent.split())
+    return any(word.startswith(beginning) for word in agent.split())
 
 
 def _unbase64(value: bytes) -> bytes:

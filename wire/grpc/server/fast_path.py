@@ -16,6 +16,7 @@ from functools import lru_cache
 
 from trioetcd.wire.errors import EtcdError
 from trioetcd.wire.grpc.framing import PREFIX, PREFIX_BYTES
+from trioetcd.wire.grpc.server.go_retries import as_sent
 from trioetcd.wire.grpc.server.request_headers import CallHeaders, ClassifiedHeaders
 from trioetcd.wire.grpc.server.service import GRPC, UnaryCall
 from trioetcd.wire.grpc.server.streaming_call import StreamingCall
@@ -318,7 +319,8 @@ class FastPath(UnaryResponses):
 
     def refuse(self, call: UnaryCall, error: EtcdError) -> None:
         """Write a response of trailers only, which is one HEADERS frame and needs no window."""
-        block = _head_block(call.context.content_type) + encode(trailers_of(error))
+        trailers = trailers_of(as_sent(error, call.context))
+        block = _head_block(call.context.content_type) + encode(trailers)
         if len(block) > MAX_FRAME_BYTES or self._h2.encoder.owes_update:
             super().refuse(call, error)
             return

@@ -10,6 +10,7 @@ from functools import lru_cache
 from trioetcd.wire.errors import DeadlineExceeded, EtcdError, Refused, Status
 from trioetcd.wire.grpc.framing import PREFIX, PREFIX_BYTES, decompress, too_large
 from trioetcd.wire.grpc.metadata import status_headers
+from trioetcd.wire.grpc.server.go_retries import as_sent
 from trioetcd.wire.grpc.server.request_admission import BUFFER_FULL
 from trioetcd.wire.grpc.server.request_headers import CallHeaders
 from trioetcd.wire.grpc.server.service import UnaryCall
@@ -48,7 +49,7 @@ class UnaryResponses:
         self._stream_of(call).answer(call, pieces)
 
     def refuse(self, call: UnaryCall, error: EtcdError) -> None:
-        self._stream_of(call).refuse(error)
+        self._stream_of(call).refuse(as_sent(error, call.context))
 
     def cancelled(self, call: UnaryCall) -> None:
         pass  # its stream has closed
