@@ -11,7 +11,7 @@ from tests.sim.scenario import Scenario
 from tests.sim.simulation import simulate
 
 FIRST_SEEDS = 4
-QUICK_SEED = 2  # the shortest one of them
+QUICK_SEED = 1  # the shortest one of them
 MAX_SEEDS = 100  # within which everything must have taken effect
 
 
@@ -55,7 +55,7 @@ def test_every_feature_and_every_fault_takes_effect(seed_offset: int):
     assert missing == set()
 
 
-def test_a_thousand_seeds_choose_every_feature_and_every_fault_often():
-    scenarios = [Scenario().decided(seed) for seed in range(1000)]
+def test_every_feature_and_every_fault_is_in_one_to_fifty_percent_of_the_seeds():
+    scenarios = [Scenario().decided(seed) for seed in range(5000)]  # fewer would measure noise
     for name in [*FEATURES, *FAULTS]:
-        assert 10 < sum(name in one.features + one.faults for one in scenarios) < 500, name
+        assert 50 < sum(name in one.features + one.faults for one in scenarios) < 2500, name

@@ -96,11 +96,12 @@ async def final_events(client: Client, revision: int, compacted: int) -> list[Ev
         ) as stream,
     ):
         await stream.send(request)
-        with trio.move_on_after(ANSWER_SECONDS):
+        with trio.move_on_after(ANSWER_SECONDS) as silence:
             while revision >= first and (not found or found[-1].revision < revision):
                 message = await stream.receive()
                 if message is None:
                     break
+                silence.relative_deadline = ANSWER_SECONDS  # small buffers make a replay slow
                 response = etcdserverpb.WatchResponse.FromString(message)
                 found += [event_of(event) for event in response.events]
     return found
