@@ -312,6 +312,7 @@ FAULTS = [
     (series("trioetcd_database_repairs_total", "1+0"), 1, {"EtcdDatabaseRepaired": "warning"}),
     (series("trioetcd_log_incomplete", "1+0"), 6, {"EtcdLogIncomplete": "critical"}),
     (series("trioetcd_different_data", "1+0"), 1, {"EtcdDifferentData": "critical"}),
+    (series("trioetcd_given_up_snapshots", "1+0"), 1, {"EtcdDataGivenUp": "warning"}),
     (series("trioetcd_foreign_member", "1+0"), 1, {"EtcdTwoHistories": "critical"}),
     (series("trioetcd_refused_peer", "1+0"), 2, {"EtcdRefusedPeer": "warning"}),
     (LEADERLESS, 2, NO_LEADER),

@@ -91,4 +91,5 @@ def test_the_writes_of_a_clones_quorum_are_noticed_and_recovered(writes: int, mo
 
     for rule in ("twin", "unlisted-url"):
         monkeypatch.setattr(rules, "RULES", without(rule, None))
-    run_production(1, 3, play, Trace(trace.append))
+    # The seed has to end the odd member's leadership, because conflicting logs cannot follow it.
+    run_production({3: 1, 20: 3}[writes], 3, play, Trace(trace.append))

@@ -16,12 +16,14 @@ from tests.cli.tools.doctor.advice.operator import CONNECTED_SECONDS, Operator, 
 from tests.polling import until
 from tests.seams import open_client
 from tests.sim.checks.comparison import expecting_same_data
+from tests.sim.damage.repairs import isolate
 from tests.sim.member import FaultyMember
 from tests.sim.restores import restore_member, snapshot_of
 from trioetcd.actors.backend.buckets import KEY
 from trioetcd.actors.mvcc.rows import is_tombstone
 from trioetcd.actors.snapshot.actor import Retention
 from trioetcd.client import Retry
+from trioetcd.server.healing.given_up import GivenUpData
 from trioetcd.server.node.duties.outvoted import OutvotedMark
 from trioetcd.wire.errors import EtcdError, MemberDiffers, Refused
 from trioetcd.wire.http import HTTPRequest
@@ -57,9 +59,9 @@ async def status_of_page(member: FaultyMember, target: str) -> int:
     return (await member.node.web.handle(HTTPRequest("GET", target, ()))).status
 
 
-async def add_own_write(operator: Operator, name: str) -> None:
+async def add_own_write(operator: Operator, name: str, value: bytes = b"only here") -> None:
     await operator.expect_value("value", name)
-    operator[name].node.parts.store.apply_plain_put(b"extra", b"only here", 0)
+    operator[name].node.parts.store.apply_plain_put(b"extra", value, 0)
 
 
 # -- It strikes
@@ -160,21 +162,87 @@ def test_a_replica_is_outvoted_too():
     simulate(play, 2)
 
 
-# -- Its database stays where it is
+# -- Its keys are neither lost nor spread
 
 
-def test_a_snapshot_does_not_replace_an_outvoted_database():
+async def fall_behind(operator: Operator, name: str, prefix: str = "new") -> None:
+    """Restart a member after more writes than the leader's log keeps."""
+    await operator.stop(name)
+    for number in range(30):
+        await operator.ctl(f"put {prefix}{number} value")
+    await trio.sleep(TWO_COMPARISONS)
+    operator.start(name)
+
+
+async def given_up(operator: Operator, name: str) -> list[bytes]:
+    """The contents of the saved snapshots that would survive a power loss."""
+    files = (await operator.copy(name)).files
+    return [data for path, data in files.items() if "member/given-up-" in path]
+
+
+def test_a_member_that_falls_behind_saves_its_keys_and_helps_the_quorum_again():
+    async def play(operator: Operator) -> None:
+        await add_own_write(operator, "m3")
+        await expect_outvoted(operator, "m3")
+        assert not await given_up(operator, "m3")
+        await fall_behind(operator, "m3")
+        await operator.expect_value("value", "m3")
+        await operator.stop("m1")
+        operator.use("m2", "m3")
+        await operator.ctl("put last write --command-timeout=30s")
+        [saved] = await given_up(operator, "m3")
+        assert b"only here" in saved
+        assert b"only here" not in stored(operator["m3"])
+
+    simulate(play, retention=SHORT_LOG)
+
+
+def test_a_save_may_take_longer_than_a_leader_waits():
+    write = GivenUpData._write
+
+    async def write_slowly(self, path):
+        await trio.sleep(120)
+        await write(self, path)
+
     async def play(operator: Operator) -> None:
         await operator.falsify("m3")
         await expect_outvoted(operator, "m3")
-        await operator.stop("m3")
-        for number in range(30):
-            await operator.ctl(f"put new{number} value")
-        await trio.sleep(TWO_COMPARISONS)
-        await operator.restart("m3")
-        await trio.sleep(TWO_COMPARISONS)
-        assert b"wrong" in stored(operator["m3"])
-        assert b"new29" not in stored(operator["m3"])
+        with patch.object(GivenUpData, "_write", write_slowly):
+            await fall_behind(operator, "m3")
+            await trio.sleep(110)
+            assert b"wrong" in stored(operator["m3"])
+            await trio.sleep(15)
+        await operator.expect_value("value", "m3")
+
+    simulate(play, retention=SHORT_LOG)
+
+
+def test_a_member_that_is_outvoted_again_saves_again():
+    async def play(operator: Operator) -> None:
+        await operator.lead("m1")
+        operator.use("m1")
+        for value in (b"first write", b"second write"):
+            await add_own_write(operator, "m3", value)
+            await expect_outvoted(operator, "m3")
+            isolate(operator.cluster, operator["m3"])
+            for number in range(30):
+                await operator.ctl(f"put new{number} value")
+            await trio.sleep(TWO_COMPARISONS)
+            operator.network.disconnect("m1", "m3")  # which drops the entries on their way
+            operator.network.heal()
+            await expect_outvoted(operator)
+            await trio.sleep(40)  # just after a snapshot, the leader keeps its log for the receiver
+        saved = await given_up(operator, "m3")
+        assert sorted(b"second write" in one for one in saved) == [False, True]
+
+    simulate(play, retention=SHORT_LOG)
+
+
+def test_a_healthy_member_that_falls_behind_saves_nothing():
+    async def play(operator: Operator) -> None:
+        await fall_behind(operator, "m3")
+        await operator.expect_value("value", "m3")
+        assert not await given_up(operator, "m3")
 
     simulate(play, retention=SHORT_LOG)
 

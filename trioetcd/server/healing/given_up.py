@@ -1,9 +1,11 @@
-"""Saves a database as an ordinary snapshot file, before a healing discards writes that it has."""
+"""Saves a database as an ordinary snapshot file, before a leader's snapshot discards its writes."""
 
 from collections.abc import Callable
 from contextlib import closing, suppress
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from typing import TYPE_CHECKING
+
+import trio
 
 from trioetcd.wire.errors import Refused, Status
 
@@ -24,6 +26,7 @@ class GivenUpData:
     executor: Executor
     lack_of_room: Callable[[str, int], str]  # see `DiskSpace`
     log: Log
+    _saving: trio.Lock = field(default_factory=trio.Lock)  # all saves use one temporary file
 
     def count(self) -> int:
         """How many such files the operator has not deleted yet; 0 if the disk does not tell."""
@@ -33,6 +36,10 @@ class GivenUpData:
 
     async def save(self) -> None:
         """Return once the file is durable.  Raises EtcdError or OSError."""
+        async with self._saving:
+            await self._save()
+
+    async def _save(self) -> None:
         rows, disk = self.backend.backend, self.disk
         if self.backend.damage or not rows.applied_index:
             return  # a repair keeps a damaged database

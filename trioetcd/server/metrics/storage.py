@@ -139,6 +139,8 @@ def different_data(comparison: Comparison) -> Iterator[Family]:
     for member, part in sorted(comparison.differences.confirmed):
         found.add(1, id=f"{member:x}", part=part)
     yield found
+    meaning = "Whether the member stays behind, because it cannot save its differing data."
+    yield gauge("trioetcd_different_data_unsaved", meaning, comparison.mark.cannot_save)
 
 
 def keys(store: Store, requests: RequestTimes, applied: ApplyTimes) -> Iterator[Family]:

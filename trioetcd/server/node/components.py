@@ -438,13 +438,16 @@ class Components:
     def _build_healer(self, storage: Storage, log: Log) -> None:
         settings, raft, core, links = self.settings, self.raft, self.core, self.links
         directory, lack = storage.paths.member, self.disk_space.lack_of_room
+        self.given_up = GivenUpData(
+            self.backend, self.disk, directory, self.backend_executor, lack, log
+        )
         requester = HealingRequester(
             self.member_id,
             links,
             self.origins,
             self.self_report,
             self.arbiter,
-            GivenUpData(self.backend, self.disk, directory, self.backend_executor, lack, log),
+            self.given_up,
             may_be_alone=len(settings._bootstrap_cluster) == 1 and not settings.join,
             has_unused_copy=storage.is_copy and core.abstainer is not None,
         )

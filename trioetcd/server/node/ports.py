@@ -337,7 +337,7 @@ class _EtcdHandlers:
         return await self._made.handle(request)
 
     async def upload(self, request: HTTPRequest, body: AsyncIterator[bytes]) -> HTTPResponse:
-        if self._services.comparison.mark.keeps_database():
+        if self._services.comparison.mark.refuses_snapshot():
             return HTTPResponse(503, MemberDiffers.text.encode())
         return await self._made.upload(request, body)
 

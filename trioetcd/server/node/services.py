@@ -136,7 +136,7 @@ class Services:
             parts.membership,
             parts.links,
             parts.arbiter,
-            BackendTarget(parts.rows, parts.disk_space, self.comparison.mark.keeps_database),
+            BackendTarget(parts.rows, parts.disk_space, self.comparison.mark.refuses_snapshot),
             parts.backend_executor,
             parts.log,
             parts.links.traffic,

@@ -72,15 +72,15 @@ class BackendTarget:
     """A `SnapshotTarget` that writes next to the database in use."""
 
     def __init__(
-        self, rows: Backend, room: SnapshotRoom, is_kept: Callable[[], bool] = lambda: False
+        self, rows: Backend, room: SnapshotRoom, refuses: Callable[[], bool] = lambda: False
     ) -> None:
-        """`is_kept` tells whether the database is an outvoted one, which must not be replaced."""
+        """`refuses` tells whether the database is an outvoted one, which has to be saved first."""
         self._rows = rows
         self._room = room
-        self._is_kept = is_kept
+        self._refuses = refuses
 
     def begin(self, metadata: SnapshotMetadata, size: int) -> IncomingBackend:
-        if self._is_kept():
+        if self._refuses():
             raise MemberDiffers
         if lack := self._room.admit_snapshot(metadata.index, size):
             raise Refused(Status.RESOURCE_EXHAUSTED, lack)

@@ -55,6 +55,14 @@ groups:
           remedy: "stop the writers, and save a snapshot of every member before you replace any; trioetcd ctl doctor shows the next steps"
           manual: "trioetcd manual recovery 'Members with different data'"
 
+      - alert: EtcdDataGivenUp
+        expr: trioetcd_given_up_snapshots{job="etcd"} > 0
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }} has given up data that its cluster lacks"
+          remedy: "any writes that it alone had are only in member/given-up-*.db; trioetcd ctl doctor shows the next steps"
+          manual: "trioetcd manual recovery 'Members with different data'"
+
       - alert: EtcdDatabaseDamaged
         expr: trioetcd_database_damaged{job="etcd"} > 0
         for: 5m
@@ -70,7 +78,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "{{ $labels.instance }} has repaired a damaged database since it started"
-          remedy: "check its disk and its memory, then restart it"
+          remedy: "check its disk and its memory; then restart it, if trioetcd ctl doctor --can-stop NAME says yes"
           manual: "trioetcd manual recovery 'A damaged database'"
 
       - alert: EtcdLogIncomplete

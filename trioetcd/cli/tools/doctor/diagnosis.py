@@ -22,11 +22,11 @@ from trioetcd.cli.tools.doctor import (
 )
 from trioetcd.cli.tools.doctor.availability import MAY_BE_OLDER
 from trioetcd.cli.tools.doctor.findings import (
-    RESTART_TO_CLEAR,
     Finding,
     Severity,
     answering_members,
     name_of,
+    restart_to_clear,
 )
 from trioetcd.cli.tools.doctor.mixed_cluster import mixed, runs_only_trioetcd
 from trioetcd.cli.tools.monitor.cluster_facts import (
@@ -53,7 +53,10 @@ _CHOOSE = (
     "snapshot on every member, which gives up all writes that this snapshot lacks; see "
     "trioetcd manual backup 'Restore a snapshot'"
 )
-_VERIFY = "# first restart the other members one at a time, to verify their own checksums"
+_VERIFY = (
+    "# first run `trioetcd ctl doctor --can-stop NAME` for each other member in turn; only if it "
+    "says yes, restart that member, which verifies its checksums"
+)
 _STOP = "# if this member still differs, stop it and move its data away; then:"
 _THEN_DISARM = (
     "# once all members hold the same data, if the alarm stays: trioetcd ctl alarm disarm"
@@ -111,7 +114,7 @@ def _damaged(facts: ClusterFacts) -> Iterator[Finding]:
                 (
                     check_disk,
                     "# then delete member/snap/db.lmdb.damaged in its data directory",
-                    RESTART_TO_CLEAR,
+                    restart_to_clear(one),
                 ),
             )
 
@@ -205,7 +208,7 @@ def _behind(facts: ClusterFacts) -> Iterator[Finding]:
     most = max((status.raftAppliedIndex for _, status in answering_members(facts)), default=0)
     for one, status in answering_members(facts):
         behind = most - status.raftAppliedIndex
-        if behind > BEHIND_ENTRIES:
+        if behind > BEHIND_ENTRIES and not one.cannot_save_its_keys:
             yield Finding.about(
                 Severity.WARNING,
                 ("", name_of(one), " is behind the others"),

@@ -10,8 +10,6 @@ from trioetcd.cli.formatting import one_line
 from trioetcd.cli.tools.monitor.cluster_facts import ClusterFacts, MemberFacts
 from trioetcd.wire.pb import etcdserverpb
 
-RESTART_TO_CLEAR = "# afterwards, restart it to clear this warning"
-
 
 class Severity(IntEnum):
     """The severity of a finding, which is also the exit status of `doctor`."""
@@ -113,3 +111,10 @@ def finding_json(finding: Finding) -> dict[str, object]:
         "evidence": finding.evidence,
         "mend": list(finding.fix),
     }
+
+
+def restart_to_clear(one: MemberFacts) -> str:
+    return (
+        f"# afterwards, if `trioetcd ctl doctor --can-stop {one.member_id:x}` says yes, restart it "
+        "to clear this warning"
+    )

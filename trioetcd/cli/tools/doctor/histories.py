@@ -5,11 +5,11 @@ from collections.abc import Iterator
 from trioetcd.cli.ctl.reasons import Cause, cause_of
 from trioetcd.cli.tools.doctor import refused_peers
 from trioetcd.cli.tools.doctor.findings import (
-    RESTART_TO_CLEAR,
     Finding,
     Severity,
     answering_members,
     name_of,
+    restart_to_clear,
 )
 from trioetcd.cli.tools.monitor.cluster_facts import ClusterFacts
 from trioetcd.wire.errors import OtherHistory
@@ -32,8 +32,14 @@ _BEGIN_AGAIN = (
     "# an incomplete log may still have the latest writes; see "
     "trioetcd manual recovery 'The majority is lost'",
 )
+_MAKE_ROOM = (
+    "# keep the other members running",
+    "# its log has the cause; usually it needs free space for a copy of its database",
+    "# it then continues by itself",
+)
 _RESTORE_GIVEN_UP = (
-    "# to get them back, see trioetcd manual copies 'A copy from before the cluster grew'",
+    "# to get them back, see trioetcd manual recovery 'Members with different data', or "
+    "trioetcd manual copies 'A copy from before the cluster grew'",
     "# delete the file when you no longer need it",
 )
 
@@ -70,11 +76,18 @@ def _incomplete_logs(facts: ClusterFacts) -> Iterator[Finding]:
                 "it neither votes nor serves until it has recovered its log from a leader",
                 (*(_BEGIN_AGAIN if is_stuck else wait), check_disk),
             )
+        elif one.cannot_save_its_keys:
+            yield Finding.about(
+                Severity.CRITICAL,
+                ("", name_of(one), " cannot catch up, because it cannot save its own data"),
+                "its keys differ, and it helps no commit until it has saved them",
+                _MAKE_ROOM,
+            )
         elif one.metrics and one.metrics.number("trioetcd_given_up_snapshots"):
             yield Finding.about(
                 Severity.WARNING,
-                ("", name_of(one), " has given up data from before its cluster grew"),
-                "any writes that it accepted on that copy are only in member/given-up-*.db",
+                ("", name_of(one), " has given up data that its cluster lacks"),
+                "any writes that it alone had are only in member/given-up-*.db",
                 _RESTORE_GIVEN_UP,
             )
         elif one.metrics and (count := one.metrics.number("trioetcd_log_healings_total")):
@@ -83,7 +96,7 @@ def _incomplete_logs(facts: ClusterFacts) -> Iterator[Finding]:
                 Severity.WARNING,
                 what,
                 f"recoveries since it started: {count:.0f}",
-                (check_disk, RESTART_TO_CLEAR),
+                (check_disk, restart_to_clear(one)),
             )
 
 

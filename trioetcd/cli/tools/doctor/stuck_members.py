@@ -37,7 +37,7 @@ def timeouts(facts: ClusterFacts) -> Iterator[Finding]:
     """What shows of a hung disk at etcd, or of a network that loses only some messages."""
     late = [one for one in facts.members if _has_timed_out(one) and not one.has_hung_disk]
     if any(one.has_committed for one in facts.members):
-        for one in late:
+        for one in (one for one in late if not one.cannot_save_its_keys):  # see `histories.py`
             yield Finding.about(
                 Severity.WARNING,
                 ("", name_of(one), " does not serve"),

@@ -106,6 +106,11 @@ class MemberFacts:
         return self.status is not None and reports_other_keys(self.status.errors)
 
     @property
+    def cannot_save_its_keys(self) -> bool:
+        """Whether it is outvoted, and stays behind the leader because it cannot save its keys."""
+        return bool(self.metrics and self.metrics.number("trioetcd_different_data_unsaved"))
+
+    @property
     def has_commit_timeout(self) -> bool:
         return cause_of(self.commit_error) in TIMEOUTS
 

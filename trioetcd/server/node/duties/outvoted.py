@@ -1,11 +1,14 @@
 """What a member does while it is outvoted; `majority.py` decides when that is.
 
 Its keys may be wrong, so nothing may depend on them.  But they may also include acknowledged writes
-that the majority lacks, so only an operator may give them up.
+that the majority lacks, so only an operator may delete them.
 
 - The gate refuses calls for keys, and closes watches.  Clients can still save a snapshot.
-- It sends its database to no member, and accepts no other database unless its own is damaged.
+- It sends its database to no member.
 - It votes, appends and applies as before, because its log is as good as any other.
+- If it falls behind the leader's log, it needs the leader's snapshot to help the quorum again.  It
+  refuses that until it has saved its own database as a file.  Saving once is enough, because it
+  acknowledges no write while it is outvoted.
 - It even campaigns, because it may be the only running voter that has all committed entries.  But
   as a leader it starts none of a leader's duties, and hands over as soon as it can.
 
@@ -33,24 +36,61 @@ REMEDY = (
     "snapshot of every member before you replace any; then run `trioetcd ctl doctor`, and see "
     "`trioetcd manual recovery 'Members with different data'`"
 )
+SAVE_PAUSE_SECONDS = 5.0  # after a failed attempt to save the database
 
 
 class OutvotedMark:
     def __init__(self, parts: Components) -> None:
         self._parts = parts
         self._gate = parts.gate
+        self._changes = 0  # of the mark, in this process
+        self._saved_after: int | None = None  # the changes before the database was last saved
+        self._snapshot_offered = trio.Event()
+        self.cannot_save = False  # so that it stays behind the leader
         if self._gate.is_outvoted:
             self._log()
 
-    def keeps_database(self) -> bool:
-        """Whether another member's database must not replace this one's."""
+    def refuses_snapshot(self) -> bool:
+        """Whether a leader's snapshot has to wait for `save_on_demand`, which this starts."""
+        if is_unsaved := self._is_unsaved():
+            self._snapshot_offered.set()
+        return is_unsaved
+
+    def _is_unsaved(self) -> bool:
         parts = self._parts
-        return self._gate.is_outvoted and parts.rows.applied_index > 0 and not parts.backend.damage
+        has_keys = parts.rows.applied_index > 0 and not parts.backend.damage  # a repair keeps those
+        return self._gate.is_outvoted and has_keys and self._saved_after != self._changes
+
+    async def save_on_demand(
+        self, *, task_status: trio.TaskStatus[None] = trio.TASK_STATUS_IGNORED
+    ) -> None:
+        """An actor, since a large database takes longer to save than a snapshot's sender waits."""
+        task_status.started()
+        while True:
+            await self._snapshot_offered.wait()
+            while self._is_unsaved():
+                await self._try_to_save()
+            self._snapshot_offered, self.cannot_save = trio.Event(), False
+
+    async def _try_to_save(self) -> None:
+        parts, changes = self._parts, self._changes
+        try:
+            await parts.given_up.save()
+        except (EtcdError, OSError) as error:
+            if not self.cannot_save:
+                text = "this member cannot catch up, because it cannot save its own data"
+                parts.log.error(text, error=str(error))
+            self.cannot_save = True
+            await trio.sleep(SAVE_PAUSE_SECONDS)
+        else:
+            if not parts.backend.damage:  # else nothing may have been written
+                self._saved_after = changes
 
     async def set(self, is_outvoted: bool) -> None:
         """Set or clear the mark.  Raises ActorStopped."""
         parts, identity = self._parts, self._parts.identity_file.identity
         identity.evidence = replace(identity.evidence, is_outvoted=is_outvoted)
+        self._changes += 1
         parts.client_refusal.note_evidence()
         self._log()
         if is_outvoted:

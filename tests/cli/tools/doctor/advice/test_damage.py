@@ -1,7 +1,9 @@
 """Advice on damaged databases, incomplete logs and different data."""
 
+import re
 from dataclasses import replace
 from pathlib import Path
+from unittest.mock import patch
 
 import pytest
 import trio
@@ -12,7 +14,9 @@ from tests.sim.checks.violations import LostWrite
 from tests.sim.damage.healing import damage
 from tests.sim.restores import restore_member, snapshot_of
 from trioetcd.actors.backend.buckets import KEY
+from trioetcd.actors.snapshot.actor import Retention
 from trioetcd.actors.wal.disk import Space
+from trioetcd.server.healing.given_up import GivenUpData
 from trioetcd.wire.pb import etcdserverpb
 
 pytestmark = pytest.mark.slow
@@ -41,6 +45,7 @@ def test_a_damaged_database_is_repaired_once_it_has_space():
                 "restart it to clear this warning",
             ],
         )
+        await operator.ctl(re.search(r"doctor --can-stop \w+", operator.advice)[0])
         await operator.restart("m3")
         await operator.expect_health()
         await operator.expect_value("value", "m3")
@@ -116,12 +121,15 @@ def test_a_member_with_other_data_is_replaced(has_alarm: bool):
         await operator.expect(
             "the data of m3 differs from that of the other members",
             advice=[
-                "first restart the other members",
+                "doctor --can-stop NAME` for each other member in turn",
                 "if this member still differs",
                 "--join and --replace",
             ],
         )
-        await operator.restart("m2", "m1")
+        for name in ("m2", "m1"):
+            answer = await operator.terminal.run(*operator.flags, "doctor", "--can-stop", name)
+            if answer.status == 0:  # until m3 is outvoted
+                await operator.restart(name)
         await operator.expect("the data of m3 differs")
         operator.give_up("m3", announced="may have acknowledged writes that the others lack")
         await operator.wipe("m3")
@@ -130,6 +138,36 @@ def test_a_member_with_other_data_is_replaced(has_alarm: bool):
         await operator.expect_value("value", "m3")
 
     operate(play, corrupt_check_interval=5.0 if has_alarm else 0.0)
+
+
+def test_a_member_with_other_data_waits_until_it_can_save_them():
+    async def play(operator: Operator) -> None:
+        await operator.falsify("m3")
+        await until(lambda: operator["m3"].node.parts.gate.is_outvoted, interval=1)
+        await operator.stop("m3")
+        for number in range(30):
+            await operator.ctl(f"put new{number} value")
+        await trio.sleep(25)  # until the leader has shortened its log
+        with patch.object(GivenUpData, "_write", side_effect=OSError("no space")):
+            operator.start("m3")
+            await operator.expect(
+                "the data of m3 differs",
+                "m3 cannot catch up, because it cannot save its own data",
+                advice=[
+                    "keep the other members running",
+                    "usually it needs free space for a copy",
+                    "it then continues by itself",
+                ],
+            )
+            rows = b"".join(row for _, row in operator["m3"].node.parts.rows.scan(KEY))
+            assert (b"wrong" in rows, b"new29" in rows) == (True, False)
+        operator.give_up("m3", announced="may have acknowledged writes that the others lack")
+        await operator.expect("m3 has given up data that its cluster lacks")
+        await operator.expect_value("value", "m3")
+        files = (await operator.copy("m3")).files
+        assert [b"wrong" in files[path] for path in files if "member/given-up-" in path] == [True]
+
+    operate(play, retention=Retention(snapshot_count=5, catchup_entries=2))
 
 
 def test_a_member_with_a_write_of_its_own_is_saved_and_replaced():

@@ -184,7 +184,7 @@ def test_a_copy_from_before_the_growth_serves_alone_or_gives_way(keeps_copy: boo
         operator.give_up("m1", announced="give up this member's writes")
         operator.start("m2", "m3")
         await operator.expect(
-            "m1 has given up data from before its cluster grew",
+            "m1 has given up data that its cluster lacks",
             advice=["to get them back", "delete the file when"],
         )
         await operator.expect_value("value", "m1")
