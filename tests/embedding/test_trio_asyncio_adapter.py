@@ -180,3 +180,33 @@ def test_the_import_leaves_asyncio_as_it_was(claim: str):
     command = [sys.executable, "-W", "error", "-c", PROLOGUE + PROGRAMS[claim]]
     done = subprocess.run(command, capture_output=True, text=True)
     assert (done.returncode, done.stderr) == (0, "")
+
+
+INTERRUPTED = """
+import asyncio, signal, trio
+from trioetcd.aio import trio_asyncio
+
+async def work():
+    try:
+        signal.raise_signal(signal.SIGINT)
+        await asyncio.Event().wait()
+    finally:
+        print("cleaned up")
+
+async def main():
+    async with trio_asyncio.open_loop():
+        await trio_asyncio.aio_as_trio(work)()
+
+signal.signal(signal.SIGINT, signal.default_int_handler)
+try:
+    trio.run(main)
+except* KeyboardInterrupt:
+    print("interrupted")
+"""
+
+
+@pytest.mark.slow
+def test_ctrl_c_ends_the_program_while_asyncio_code_runs():
+    command = [sys.executable, "-c", INTERRUPTED]
+    done = subprocess.run(command, capture_output=True, text=True, timeout=30)
+    assert (done.stdout, done.stderr) == ("cleaned up\ninterrupted\n", "")

@@ -17,6 +17,8 @@ from contextvars import Context
 from functools import wraps
 from typing import Any
 
+import trio
+
 _events: Any = asyncio.events
 
 
@@ -50,9 +52,14 @@ except Exception as error:  # Python 3.16 is to remove those policies
 
 
 def _as_running_loop(method: Callable[..., Coroutine[Any, Any, None]]) -> Callable[..., Any]:
-    """Adapt a method of the loop that runs callbacks: a task steps only in its thread's loop."""
+    """Adapt a method of the loop that runs callbacks: a task steps only in its thread's loop.
+
+    Ctrl-C goes to Trio's main task.  Raised in a callback, it would end the loop, and the program
+    would wait forever for asyncio's tasks to end.
+    """
 
     @wraps(method)
+    @trio.lowlevel.enable_ki_protection
     async def run(loop: asyncio.AbstractEventLoop, *arguments: Any, **named: Any) -> None:
         await _step_in(loop, method(loop, *arguments, **named))
 
