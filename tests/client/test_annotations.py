@@ -3,6 +3,7 @@
 import asyncio
 import dataclasses
 import threading
+from collections.abc import Hashable
 from functools import partial, wraps
 from typing import TYPE_CHECKING, ClassVar, NamedTuple, TypedDict
 
@@ -16,6 +17,7 @@ from tests.embedding.event_loop import PATIENCE, run
 
 if TYPE_CHECKING:
     import logging
+    from collections.abc import Mapping
     from decimal import Decimal
 
     from trioetcd.client import Job
@@ -143,6 +145,33 @@ def test_a_value_for_an_undefined_type_is_refused_with_the_remedy(key: str):
     error = error_of(Config, {key: "[1]"})
     assert f"Config.{key.partition('/')[0]}" in error
     assert "import what it needs outside `if TYPE_CHECKING`" in error
+
+
+def test_an_undefined_type_is_shown_as_it_is_written():
+    @dataclasses.dataclass
+    class Prices:
+        by_name: Mapping[str, int] | None = None
+
+    assert "the type `Mapping[str, int] | None` of" in error_of(Prices, {"by_name": "{}"})
+
+
+type Optional[T = int] = T | None
+
+
+@dataclasses.dataclass
+class Generic[Free, Abstract: Hashable, Bounded: int, Unknown: Decimal, Default = int]:
+    free: Free
+    abstract: Abstract
+    bounded: Bounded
+    default: Default
+    alias: Optional
+    unknown: Unknown | None = None
+
+
+def test_a_type_parameter_without_an_argument_is_its_default_or_its_bound():
+    stored = dict.fromkeys(["free", "abstract", "bounded", "default", "alias"], "4")
+    assert parse(Generic, stored) == Generic("4", "4", 4, 4, 4)
+    assert "is undefined at run time" in error_of(Generic, stored | {"unknown": "4"})
 
 
 class Model(pydantic.BaseModel):

@@ -3,12 +3,13 @@
 import dataclasses
 import re
 import sys
-from annotationlib import ForwardRef
+from annotationlib import Format, ForwardRef
 from collections import Counter
 from collections.abc import Callable, Collection, Iterable, Mapping
 from dataclasses import MISSING, dataclass
 from enum import Enum
 from functools import partial
+from inspect import isabstract
 from types import NoneType, UnionType
 from typing import (
     Annotated,
@@ -21,6 +22,7 @@ from typing import (
     get_args,
     get_origin,
     get_type_hints,
+    is_protocol,
 )
 
 from trioetcd.client.annotations import type_hints_of
@@ -75,8 +77,8 @@ def require_defined(kinds: Iterable[Any], name: str) -> None:
     """Raises TypeError if a value for the field with this name could have an undefined type."""
     if undefined := next(filter(is_undefined, kinds), None):
         raise TypeError(
-            f"the type `{undefined.__forward_arg__}` of {name} is undefined at run time: import "
-            "what it needs outside `if TYPE_CHECKING`"
+            f"the type `{undefined.evaluate(format=Format.STRING)}` of {name} is undefined at run "
+            "time: import what it needs outside `if TYPE_CHECKING`"
         )
 
 
@@ -114,10 +116,23 @@ def alternatives(hint: Any) -> list[Any]:
         return [Literal[tuple(one for one in get_args(hint) if one is not None)], NoneType]
     if isinstance(hint, dataclasses.InitVar):
         return alternatives(hint.type)
-    if hint is object or isinstance(hint, TypeVar | str):
+    if isinstance(hint, TypeVar):
+        return alternatives(_without_argument(hint))
+    if hint is object or isinstance(hint, str):
         return [Any]
     inner = getattr(hint, "__supertype__", None) or _aliased(hint)
     return [hint] if inner is None else alternatives(inner)  # a NewType, or a `type` statement
+
+
+def _without_argument(variable: Any) -> Any:
+    """What a type variable stands for by itself: its default, or a bound that has instances."""
+    try:
+        if variable.has_default():
+            return variable.__default__
+        bound = variable.__bound__
+    except NameError:
+        return ForwardRef(variable.__name__)
+    return Any if bound is None or isabstract(bound) or is_protocol(bound) else bound
 
 
 def _aliased(hint: Any) -> Any:
