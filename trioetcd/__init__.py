@@ -12,6 +12,11 @@ Names are imported on first use, so a program that only needs the client does no
 """
 
 import os
+import sys
+
+# pip checks this at installation, but an editable installation gets new code with each `git pull`.
+if sys.version_info < (3, 14):  # noqa: UP036
+    raise ImportError("trioetcd needs Python 3.14 or newer: install it into a new environment")
 
 # In the repository `wire` and `actors` are next to this package, which has symbolic links to them.
 # A checkout without links, as on Windows, has small text files in their place.

@@ -2,6 +2,7 @@
 
 import ast
 import re
+import runpy
 import sys
 from importlib.metadata import packages_distributions
 
@@ -77,3 +78,9 @@ def _imported(path):
         elif isinstance(node, ast.ImportFrom) and node.module and not node.level:
             found.add(node.module.partition(".")[0])
     return found
+
+
+def test_an_older_python_is_named_before_any_syntax_error(monkeypatch):
+    monkeypatch.setattr(sys, "version_info", (3, 13, 9))
+    with pytest.raises(ImportError, match=r"needs Python 3\.14"):
+        runpy.run_path(str(ROOT / "trioetcd/__init__.py"))
