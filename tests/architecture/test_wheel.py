@@ -18,10 +18,8 @@ pytestmark = pytest.mark.slow
 def wheel(tmp_path_factory: pytest.TempPathFactory) -> Path:
     """Built from the source distribution, as an index has it."""
     home = tmp_path_factory.mktemp("wheel")
-    subprocess.run(
-        [sys.executable, "-m", "uv", "build", "--no-build-isolation", "-q", "-o", home, ROOT],
-        check=True,
-    )
+    build = [sys.executable, "-m", "uv", "build", "-p", sys.executable, "--no-build-isolation"]
+    subprocess.run([*build, "-q", "-o", home, ROOT], check=True)
     [found] = home.glob("*.whl")
     return found
 

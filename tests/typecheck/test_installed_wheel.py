@@ -29,7 +29,8 @@ CHECKERS = {
 def project(tmp_path_factory):
     """A user's folder.  Its environment has the wheel and its dependencies, but not the source."""
     home, uv = tmp_path_factory.mktemp("project"), [sys.executable, "-m", "uv", "-q", "--no-cache"]
-    subprocess.run([*uv, "build", "--wheel", "--no-build-isolation", "-o", home, ROOT], check=True)
+    build = ["build", "--wheel", "--no-build-isolation", "--python", sys.executable]
+    subprocess.run([*uv, *build, "-o", home, ROOT], check=True)
     venv.create(home / "environment", symlinks=True)
     install = ["pip", "install", "--no-deps", "--python", home / PYTHON, *home.glob("*.whl")]
     subprocess.run([*uv, *install], check=True)
