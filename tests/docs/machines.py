@@ -26,8 +26,8 @@ from typing import Protocol
 from tests.architecture.source import ROOT
 
 NAMES = ("infra1", "infra2", "infra3", "infra4", "app1")
-# The directories that each machine has for itself.
-OWN = ("etc", "opt", "run", "root", "srv", "var/lib", "var/log", "var/backups")
+# The directories that each machine has for itself.  They may be below /root, so that comes last.
+OWN = ("etc", "opt", "run", "srv", "var/lib", "var/log", "var/backups", "root")
 BLOCK_SECONDS = 120.0
 OUTER = ("unshare", "--mount", "--net", "--pid", "--fork", "--kill-child", "--mount-proc")
 COMMANDS = Path(__file__).parent / "commands"
@@ -109,8 +109,7 @@ class Machine:
         (home / "run" / "folder").write_text(f"{ROOT}\n")
         (home / "opt" / "trioetcd").mkdir()
         (home / "opt" / "trioetcd" / "bin").symlink_to(Path(sys.executable).parent)
-        mounts = [f"mount --bind {home / own} /{own}" for own in OWN if own != "root"]
-        mounts += _open_home(home / "root")
+        mounts = [*_keep_programs(home), *(f"mount --rbind {home / own} /{own}" for own in OWN)]
         hold = f"hostname {name}; {'; '.join(mounts)}; ip link set lo up; echo; exec sleep infinity"
         self._holder = subprocess.Popen(
             ["unshare", "--mount", "--net", "--uts", "sh", "-ec", hold], stdout=subprocess.PIPE
@@ -139,14 +138,13 @@ class Machine:
         return done.returncode, done.stdout
 
 
-def _open_home(home: Path) -> list[str]:
-    """Another home for root, which shows all users the programs that we have there."""
-    needed = [path for path in (ROOT, Path(sys.base_prefix)) if path.is_relative_to("/root")]
-    kept, back = [], []
-    for at, path in enumerate(needed):
-        kept.append(f"mkdir -p /run/{at}; mount --bind {path} /run/{at}")
-        back.append(f"mkdir -p {path}; mount --bind /run/{at} {path}")
-    return [*kept, f"mount --bind {home} /root", *back]
+def _keep_programs(home: Path) -> Iterator[str]:
+    """The commands that show the checkout and Python in a machine's own directories too."""
+    settings = (Path(sys.prefix) / "pyvenv.cfg").read_text()
+    [programs] = re.findall(r"^home = (.*)", settings, re.MULTILINE)  # it may lead through a link
+    for path in sorted({ROOT, Path(programs).parent, Path(sys.base_prefix).resolve()}):
+        if any(path.is_relative_to(f"/{own}") for own in OWN):
+            yield f"mkdir -p {home}{path}; mount --bind {path} {home}{path}"
 
 
 def _run(*command: str) -> None:
