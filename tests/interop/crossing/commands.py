@@ -165,8 +165,8 @@ def _writes() -> list[Row]:
         ),
         Row(
             "apply - --prune --dry-run",
-            re.compile(r"\n1 to create, \d to delete\ndigest: "),
-            stdin="{prefix: OWN/u/, keys: {new: 1}}",
+            re.compile(r"\n1 to create, 3 to delete\ndigest: "),
+            stdin=f"{{prefix: {DATA}wide/, keys: {{new: 1}}}}",  # the digest covers the keys' names
         ),
         put(
             "apply - --prune --yes",
