@@ -93,8 +93,10 @@ async def test_no_write_is_lost_and_the_member_heals(faults, stopped_members, tm
         intact, damaged, away = cluster.members.values()
         for file, kind in faults.items():
             damage(damaged.home / "data/member", damaged.home / "earlier", file, kind)
+        earlier = len(away.log)
+        away.start()  # first, because a member without data waits for its peers only for a moment
+        await until(lambda: "serving peer traffic" in away.log[earlier:], PATIENCE, "it listens")
         damaged.start()
-        away.start()
 
         async def has_decided() -> bool:
             return await count(away) is not None or "may need" in damaged.log
