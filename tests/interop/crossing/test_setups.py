@@ -4,7 +4,6 @@ import json
 import re
 from collections.abc import Iterator
 from contextlib import ExitStack
-from os.path import commonprefix
 from pathlib import Path
 
 import pytest
@@ -18,6 +17,7 @@ from tests.interop.crossing.scenario import Clients, Commands
 from tests.interop.crossing.script import open_script
 from tests.interop.crossing.setups import SETUPS, Setup
 from trioetcd.cli.ctl.command import all_commands
+from trioetcd.cli.formatting import common_length
 
 # The beginnings of commands that may differ from the last release where that release differs from
 # the model.  The changelog announces each correction.
@@ -82,7 +82,7 @@ def compare(row: Row, setup: Setup, current: Commands, control: Commands) -> Ite
         yield f"ended with {new.status} {new.err!r}, but the control with {old.status} {old.err!r}"
     outputs = [steady_output(row, done) for done in (new, old)]
     if row.is_repeatable and outputs[0] != outputs[1]:
-        start = max(len(commonprefix(outputs)) - 40, 0)  # noqa: RUF071
+        start = max(common_length(*outputs) - 40, 0)
         yield "printed {!r}, but the control {!r}".format(*(one[start:][:200] for one in outputs))
 
 

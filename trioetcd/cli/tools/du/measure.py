@@ -9,7 +9,6 @@ into memory, and blocks writes meanwhile (etcd server/storage/mvcc/watchable_sto
 """
 
 import json
-import os.path
 from collections.abc import AsyncIterator, Callable, Iterator
 from contextlib import AsyncExitStack, suppress
 from dataclasses import dataclass
@@ -32,6 +31,7 @@ from trioetcd.cli.ctl.watchdog import unless_stalled
 from trioetcd.cli.du.ledger import NoLedger, open_ledger
 from trioetcd.cli.du.report import Measurement
 from trioetcd.cli.errors import CommandFailed
+from trioetcd.cli.formatting import common_length
 from trioetcd.client import Client, KeyValue, WatchCompacted
 from trioetcd.client.values import ALL, prefix_end, prefix_range
 from trioetcd.wire.errors import Compacted, EtcdError, PermissionDenied
@@ -226,7 +226,7 @@ class _Meter:
             yield page.items
             if page.more:
                 at = page[-1].key + b"\0"
-                width = len(os.path.commonprefix([page[0].key, page[-1].key]))  # noqa: RUF071
+                width = common_length(page[0].key, page[-1].key)
                 largest = max(len(kv.key) + len(kv.value) for kv in page)
                 limit = min(4 * limit, PAGE_KEYS, PAGE_BYTES // largest + 2)
             elif stop in (end, ALL):

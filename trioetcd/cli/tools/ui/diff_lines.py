@@ -5,9 +5,8 @@ shortly before the place where the line differs from the most similar changed li
 """
 
 from itertools import pairwise
-from os.path import commonprefix
 
-from trioetcd.cli.formatting import printable
+from trioetcd.cli.formatting import common_length, printable
 from trioetcd.cli.tools.ui.protocol import JSONObject
 from trioetcd.cli.tools.values.value_views import compare
 
@@ -35,7 +34,7 @@ def _starts(lines: set[str]) -> dict[str, int]:
     """Where to begin the lines whose beginnings would look the same."""
     starts: dict[str, int] = {}
     for pair in pairwise(sorted(lines)):  # sorting puts the most similar line next to each
-        same = len(commonprefix(pair))  # noqa: RUF071 (these are not paths)
+        same = common_length(*pair)
         if same > LINE - BEFORE:
             starts |= {line: max(starts.get(line, 0), same - BEFORE) for line in pair}
     return starts
