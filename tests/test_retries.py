@@ -23,7 +23,7 @@ from tests.sim.workloads.client import UNRECORDED, event_of
 from tests.system.cluster import Cluster, cluster_of
 from tests.system.load import Load
 from trioetcd import errors
-from trioetcd.server.node.duties import comparison
+from trioetcd.server.integrity import comparison
 from trioetcd.wire.net.memory_network import MemoryNetwork
 from trioetcd.wire.pb import mvccpb
 

@@ -33,7 +33,7 @@ from trioetcd.actors.snapshot.actor import Retention
 from trioetcd.errors import EtcdError, MemberDamaged
 from trioetcd.server.config.node_settings import CompactionSettings
 from trioetcd.server.healing.standing import Confirmation, Standing
-from trioetcd.server.storage.rebuild import CannotRebuild, Rebuilder
+from trioetcd.server.integrity.rebuild import CannotRebuild, Rebuilder
 from trioetcd.wire.http import HTTPRequest
 from trioetcd.wire.pb import etcdserverpb, v3lockpb
 

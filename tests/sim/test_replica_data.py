@@ -28,8 +28,8 @@ from trioetcd.actors.backend.buckets import MEMBERS
 from trioetcd.actors.snapshot.actor import Retention
 from trioetcd.actors.wal.disk import Space, read_file
 from trioetcd.actors.wal.memory_disk import MemoryDisk
-from trioetcd.server.healing import request_digests
 from trioetcd.server.healing.identity import write_identity
+from trioetcd.server.integrity import request_digests
 from trioetcd.server.peer import catch_up
 from trioetcd.server.peer.protocol import STANDING, Introduction
 from trioetcd.server.peer.timeouts import PeerTimeouts

@@ -52,6 +52,7 @@ PARTS: dict[str, tuple[str, ...]] = {  # in the order in which a write meets the
         "server/api/pipeline/proposals.py:PendingProposals._record",
         "server/metrics/",
         "server/errors.py",
+        "server/integrity/",
         "server/log_messages.py",
         "server/memory.py",
         "server/node/",

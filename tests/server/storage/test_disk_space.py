@@ -16,9 +16,9 @@ from trioetcd import NodeSettings
 from trioetcd.actors.wal.disk import DiskFull, RealDisk, Space
 from trioetcd.errors import NoSpace
 from trioetcd.server.errors import StartError
+from trioetcd.server.integrity.rebuild import CannotRebuild, Rebuilder
 from trioetcd.server.node.embedded_node import serve_clients
 from trioetcd.server.startup.preflight import check_can_start
-from trioetcd.server.storage.rebuild import CannotRebuild, Rebuilder
 from trioetcd.wire.net.memory_network import MemoryNetwork
 
 MIB = 1 << 20

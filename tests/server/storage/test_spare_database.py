@@ -17,8 +17,8 @@ from trioetcd.actors.snapshot.actor import Retention
 from trioetcd.actors.wal.disk import RealDisk
 from trioetcd.actors.wal.writer import LogWriter
 from trioetcd.cli.util.main import util
+from trioetcd.server.integrity import rebuild
 from trioetcd.server.node.seams import real_databases
-from trioetcd.server.storage import rebuild
 from trioetcd.server.storage.data_directory import DataDirectory
 from trioetcd.wire.support.log import NullLog
 

@@ -5,7 +5,7 @@ from contextlib import AbstractContextManager
 from unittest.mock import patch
 
 from tests.sim.checks.violations import Divergence, Violation
-from trioetcd.server.node.duties.differences import KEYS, Differences
+from trioetcd.server.integrity.differences import KEYS, Differences
 
 
 def expecting_same_data(

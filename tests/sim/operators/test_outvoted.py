@@ -24,7 +24,7 @@ from trioetcd.actors.mvcc.rows import is_tombstone
 from trioetcd.actors.snapshot.actor import Retention
 from trioetcd.client import Retry
 from trioetcd.server.healing.given_up import GivenUpData
-from trioetcd.server.node.duties.outvoted import OutvotedMark
+from trioetcd.server.integrity.outvoted import OutvotedMark
 from trioetcd.wire.errors import EtcdError, MemberDiffers, Refused
 from trioetcd.wire.http import HTTPRequest
 from trioetcd.wire.support.tasks import background_tasks
@@ -418,7 +418,7 @@ def test_replicas_do_not_outvote_a_voter(no_mark):
 def test_no_healthy_member_is_suspected_during_maintenance(no_mark, monkeypatch):
     """The leader compares all the time, while clients write, delete and compact."""
     for pause in ("PAUSE_SECONDS", "SHORT_PAUSE_SECONDS"):
-        monkeypatch.setattr(f"trioetcd.server.node.duties.comparison.{pause}", 0.3)
+        monkeypatch.setattr(f"trioetcd.server.integrity.comparison.{pause}", 0.3)
 
     async def write(operator: Operator) -> None:
         async with client_of(operator, "m1", "m2", "m3") as client:

@@ -60,7 +60,7 @@ class Evidence:
     diverged: Mapping[NodeID, frozenset[NodeID]] = field(default_factory=dict)
     real_cluster: RealCluster | None = None
     peers_with_data: PeersWithData | None = None
-    is_outvoted: bool = False  # set and cleared by `node/duties/majority.py`
+    is_outvoted: bool = False  # set and cleared by `integrity/majority.py`
 
     def to_json(self) -> dict[str, object]:
         """Only the fields that are set, so that the file usually fits into one sector."""

@@ -19,8 +19,7 @@ from trioetcd.wire.support.fan_out import ask_all
 if TYPE_CHECKING:
     from trioetcd.actors.raft.actor import RaftActor
     from trioetcd.actors.raft.core.raft import Raft
-    from trioetcd.server.healing.data_digests import DataDigests
-    from trioetcd.server.healing.request_digests import RequestDigests
+    from trioetcd.server.healing.digests import DigestsOfDatabase, DigestsOfLog
     from trioetcd.server.peer.direct_calls import DirectCalls
     from trioetcd.server.peer.links import Links
 
@@ -35,8 +34,8 @@ class Inquiries:
         links: Links,
         calls: DirectCalls,
         cluster_id: int,
-        digests: RequestDigests,
-        data: DataDigests,
+        digests: DigestsOfLog,
+        data: DigestsOfDatabase,
         catch_up: Callable[[], Awaitable[object]],
     ) -> None:
         """`catch_up` waits as a linearizable read does, or raises EtcdError."""

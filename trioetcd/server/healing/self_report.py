@@ -16,11 +16,10 @@ from trioetcd.wire.replica_ids import is_replica_id
 if TYPE_CHECKING:
     from trioetcd.actors.cluster.membership import Membership
     from trioetcd.actors.raft.core.raft import Raft
-    from trioetcd.server.healing.data_digests import DataDigests
+    from trioetcd.server.healing.digests import DigestsOfDatabase, DigestsOfLog
     from trioetcd.server.healing.identity import Identity
     from trioetcd.server.healing.origins import Origins
     from trioetcd.server.healing.own_address import OwnAddress
-    from trioetcd.server.healing.request_digests import RequestDigests
     from trioetcd.server.peer.links import Links
 
 
@@ -32,8 +31,8 @@ class SelfReport:
         core: Raft,
         membership: Membership,
         links: Links,
-        digests: RequestDigests,
-        data: DataDigests,
+        digests: DigestsOfLog,
+        data: DigestsOfDatabase,
         address: OwnAddress,
         catch_up: Callable[[], Awaitable[object]],
         *,

@@ -24,10 +24,10 @@ if TYPE_CHECKING:
     from trioetcd.actors.watch.hub import WatchSet
     from trioetcd.server.api.observe.request_times import RequestTimes
     from trioetcd.server.api.services.maintenance import MaintenanceService
+    from trioetcd.server.integrity.comparison import Comparison
+    from trioetcd.server.integrity.repair import Repair
     from trioetcd.server.metrics.disk_probe import DiskProbe
-    from trioetcd.server.node.duties.comparison import Comparison
     from trioetcd.server.storage.disk_space import DiskSpace
-    from trioetcd.server.storage.repair import Repair
 
 OLD_MVCC = "etcd_debugging_mvcc"  # names of etcd 3.4, which older dashboards query
 

@@ -48,17 +48,20 @@ from trioetcd.server.healing.arbiter import Arbiter
 from trioetcd.server.healing.beginning import first_in_log
 from trioetcd.server.healing.client_refusal import ClientRefusal
 from trioetcd.server.healing.clone_check import CloneCheck
-from trioetcd.server.healing.data_digests import DataDigests
 from trioetcd.server.healing.given_up import GivenUpData
 from trioetcd.server.healing.healer import Healer
 from trioetcd.server.healing.identity import IdentityFile
 from trioetcd.server.healing.inquiries import Inquiries
 from trioetcd.server.healing.origins import Origins
 from trioetcd.server.healing.own_address import OwnAddress
-from trioetcd.server.healing.request_digests import RequestDigests
 from trioetcd.server.healing.requester import HealingRequester
 from trioetcd.server.healing.self_report import SelfReport
 from trioetcd.server.healing.source import HealingSource
+from trioetcd.server.integrity.data_digests import DataDigests
+from trioetcd.server.integrity.rebuild import Rebuilder
+from trioetcd.server.integrity.repair import Repair
+from trioetcd.server.integrity.repair_source import RepairSource
+from trioetcd.server.integrity.request_digests import RequestDigests
 from trioetcd.server.log_messages import ClusterLog
 from trioetcd.server.memory import without_collections
 from trioetcd.server.node.duties.compactor import ByAge, ByCount, Policy
@@ -75,9 +78,6 @@ from trioetcd.server.storage.disk_meter import DiskMeter
 from trioetcd.server.storage.disk_policy import DiskPolicy, Peers
 from trioetcd.server.storage.disk_space import DiskSpace
 from trioetcd.server.storage.old_revisions import OldRevisionMeter
-from trioetcd.server.storage.rebuild import Rebuilder
-from trioetcd.server.storage.repair import Repair
-from trioetcd.server.storage.repair_source import RepairSource
 from trioetcd.server.storage.snapshots import BackendSource
 from trioetcd.server.storage.state import ReplicatedState
 from trioetcd.server.storage.storage import Storage, log_quota, log_recovered

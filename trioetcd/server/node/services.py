@@ -30,10 +30,10 @@ from trioetcd.server.api.services.watch import WatchService
 from trioetcd.server.audit import Audit
 from trioetcd.server.config.node_settings import TracingSettings
 from trioetcd.server.healing.standing import require_fit_to_vote
+from trioetcd.server.integrity.comparison import Comparison
+from trioetcd.server.integrity.corruption import CorruptionChecks
 from trioetcd.server.node.components import Components, Seams
 from trioetcd.server.node.duties.cluster_version import VersionDuty, may_hold_3_4
-from trioetcd.server.node.duties.comparison import Comparison
-from trioetcd.server.node.duties.corruption import CorruptionChecks
 from trioetcd.server.node.duties.monitor import answer_report
 from trioetcd.server.node.duties.promotion import promote_learners
 from trioetcd.server.peer.protocol import (

@@ -36,8 +36,8 @@ from trioetcd.actors.wal.records import Kind, parse_entry, parse_snapshot, parse
 from trioetcd.actors.wal.remainder import Remainder
 from trioetcd.actors.wal.segments import LogCorrupt, SegmentScan, segments
 from trioetcd.server.config.node_settings import NodeSettings
+from trioetcd.server.integrity.rebuild import CannotRebuild, require_beginning
 from trioetcd.server.storage.offline_state import OfflineState
-from trioetcd.server.storage.rebuild import CannotRebuild, require_beginning
 from trioetcd.wire.go import go_quote
 from trioetcd.wire.pb import etcdserverpb
 

@@ -25,11 +25,11 @@ from trioetcd.server.errors import StartError, as_start_error, creating_log
 from trioetcd.server.healing.beginning import seed_in
 from trioetcd.server.healing.evidence import Evidence
 from trioetcd.server.healing.identity import Identity
+from trioetcd.server.integrity.rebuild import CannotRebuild, Rebuilder
+from trioetcd.server.integrity.repair import without_peers
 from trioetcd.server.startup.disk_state import Condition, DiskState, Facts
 from trioetcd.server.startup.plan import Action, Plan, unless_cluster_runs
 from trioetcd.server.storage.data_directory import DataDirectory
-from trioetcd.server.storage.rebuild import CannotRebuild, Rebuilder
-from trioetcd.server.storage.repair import without_peers
 from trioetcd.server.storage.storage import Storage, applied_position
 from trioetcd.wire.support.log import Log
 

@@ -7,7 +7,7 @@ import trio
 
 from trioetcd.actors.kernel import ActorStopped
 from trioetcd.server.errors import StartError
-from trioetcd.server.node.duties.corruption import Inconsistent
+from trioetcd.server.integrity.corruption import Inconsistent
 from trioetcd.server.node.publication import RETRY_SECONDS
 from trioetcd.server.node.running_node import RunningNode
 from trioetcd.server.peer.dialing.link_settings import LISTEN_SECONDS

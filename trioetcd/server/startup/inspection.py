@@ -22,8 +22,8 @@ from trioetcd.server.config.node_settings import NodeSettings
 from trioetcd.server.errors import as_start_error
 from trioetcd.server.healing.beginning import first_in_log, seed_in
 from trioetcd.server.healing.identity import Identity, read_identity
-from trioetcd.server.healing.request_digests import RequestDigests
 from trioetcd.server.healing.standing import Standing
+from trioetcd.server.integrity.request_digests import RequestDigests
 from trioetcd.server.startup.disk_state import DatabaseFacts, Facts
 from trioetcd.server.storage.data_directory import DataDirectory
 from trioetcd.server.storage.storage import applied_position

@@ -9,10 +9,10 @@ from dataclasses import replace
 
 from trioetcd.actors.backend.database_link import HOW_TO_USE
 from trioetcd.server.errors import as_start_error
+from trioetcd.server.integrity.rebuild import CannotRebuild, require_room, require_whole_log
 from trioetcd.server.startup.actions import Situation
 from trioetcd.server.startup.disk_state import Condition, classify
 from trioetcd.server.startup.inspection import inspect
-from trioetcd.server.storage.rebuild import CannotRebuild, require_room, require_whole_log
 
 
 def with_spare_database(situation: Situation) -> Situation:
@@ -55,7 +55,7 @@ def _can_replay(situation: Situation, spare: str) -> bool:
 
 
 def _objection(situation: Situation, spare: str) -> str:
-    from trioetcd.server.storage.database_fit import why_unfit  # rarely used
+    from trioetcd.server.integrity.database_fit import why_unfit  # rarely used
 
     if not situation.settings.auto_repair:
         return "--auto-repair is off"

@@ -22,9 +22,9 @@ from trioetcd.cli.util.commands.verify import TIMING
 from trioetcd.cli.util.data_dir import is_go, listed, locked, places
 from trioetcd.cli.util.interrupts import unwinding_on_signals
 from trioetcd.server.config.node_settings import NodeSettings
+from trioetcd.server.integrity.database_fit import why_unfit
+from trioetcd.server.integrity.rebuild import CannotRebuild, require_whole_log
 from trioetcd.server.offline.salvage import Salvaged, Salvager
-from trioetcd.server.storage.database_fit import why_unfit
-from trioetcd.server.storage.rebuild import CannotRebuild, require_whole_log
 
 MAX_DOUBTS = 50  # shown as text; JSON has all
 

@@ -1,1 +1,1 @@
-"""Background work of a member: compaction, corruption checks, alarms, the cluster version."""
+"""Background work of a member: compaction, alarms, promotions and the cluster version."""

@@ -21,6 +21,7 @@ from trioetcd.server.config.node_settings import NodeSettings
 from trioetcd.server.healing.decision.remedies import IF_MAJORITY_IS_LOST
 from trioetcd.server.healing.identity import Identity
 from trioetcd.server.healing.obstacles import LAST_RESORT, without_healing
+from trioetcd.server.integrity.repair import without_repairs
 from trioetcd.server.peer.timeouts import PeerTimeouts
 from trioetcd.server.startup.decision.earlier_copy import leaves_it_to_a_leader, why_copy_waits
 from trioetcd.server.startup.decision.own_member import started_member
@@ -33,7 +34,6 @@ from trioetcd.server.startup.decision.without_data import decide_without_data
 from trioetcd.server.startup.disk_state import Condition, DiskState
 from trioetcd.server.startup.plan import Action, Plan, unless_cluster_runs
 from trioetcd.server.startup.survey import JOIN_URLS, Survey, has_heard_most
-from trioetcd.server.storage.repair import without_repairs
 
 
 def decide(settings: NodeSettings, disk: DiskState, survey: Survey, *, is_embedded: bool) -> Plan:

@@ -23,7 +23,7 @@ from collections import Counter
 from collections.abc import Collection, Mapping
 from dataclasses import dataclass
 
-from trioetcd.server.node.duties.differences import Fingerprint
+from trioetcd.server.integrity.differences import Fingerprint
 
 
 @dataclass(frozen=True)

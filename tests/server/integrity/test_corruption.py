@@ -8,8 +8,8 @@ import trio
 from tests.seams import open_cluster
 from tests.server.node.caller import Caller
 from tests.server.peer.cluster import Member, three_members
-from trioetcd.server.node.duties import comparison, corruption
-from trioetcd.server.node.duties.corruption import Inconsistent
+from trioetcd.server.integrity import comparison, corruption
+from trioetcd.server.integrity.corruption import Inconsistent
 from trioetcd.wire.pb import etcdserverpb
 
 

@@ -23,8 +23,8 @@ import trio
 
 from trioetcd.actors.backend.errors import DatabaseDamaged
 from trioetcd.actors.raft.types import REPAIR, Message, MessageType, NodeID, Snapshot
+from trioetcd.server.integrity.rebuild import CannotRebuild, Rebuilder
 from trioetcd.server.peer.protocol import SEND_DATABASE
-from trioetcd.server.storage.rebuild import CannotRebuild, Rebuilder
 from trioetcd.wire.errors import EtcdError, Refused, Status
 from trioetcd.wire.pb import etcdserverpb
 

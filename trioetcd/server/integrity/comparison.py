@@ -11,10 +11,10 @@ from typing import TYPE_CHECKING
 import trio
 
 from trioetcd.actors.kernel import ActorStopped
-from trioetcd.server.node.duties.differences import KEYS, PARTS, Differences, Fingerprint, compare
-from trioetcd.server.node.duties.fingerprints import APPLY_SECONDS, CHECKSUM_SECONDS, Fingerprints
-from trioetcd.server.node.duties.majority import Poll, Tally
-from trioetcd.server.node.duties.outvoted import REMEDY, OutvotedMark
+from trioetcd.server.integrity.differences import KEYS, PARTS, Differences, Fingerprint, compare
+from trioetcd.server.integrity.fingerprints import APPLY_SECONDS, CHECKSUM_SECONDS, Fingerprints
+from trioetcd.server.integrity.majority import Poll, Tally
+from trioetcd.server.integrity.outvoted import REMEDY, OutvotedMark
 from trioetcd.server.peer.protocol import FINGERPRINT, OUTVOTED
 from trioetcd.wire.errors import EtcdError, Refused, Status, Stopped
 from trioetcd.wire.support.fan_out import ask_all

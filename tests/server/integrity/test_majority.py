@@ -5,8 +5,8 @@ from itertools import product
 
 import pytest
 
-from trioetcd.server.node.duties.differences import KEYS, Fingerprint, compare
-from trioetcd.server.node.duties.majority import Poll, Tally
+from trioetcd.server.integrity.differences import KEYS, Fingerprint, compare
+from trioetcd.server.integrity.majority import Poll, Tally
 
 LEADER, LEARNER = 0, 9
 # What a member has written, with one letter for each revision.  None is a silent member.

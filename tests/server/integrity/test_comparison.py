@@ -10,8 +10,8 @@ from tests.server.peer.cluster import Cluster, Member, three_members
 from trioetcd.actors.backend.buckets import KEY
 from trioetcd.actors.backend.engine import MemoryEngine
 from trioetcd.actors.mvcc.rows import row_key, tombstone_key
-from trioetcd.server.node.duties import comparison
-from trioetcd.server.node.duties.differences import Differences, Fingerprint, compare
+from trioetcd.server.integrity import comparison
+from trioetcd.server.integrity.differences import Differences, Fingerprint, compare
 from trioetcd.wire.errors import Refused
 from trioetcd.wire.pb import etcdserverpb
 from trioetcd.wire.support.tasks import background_tasks

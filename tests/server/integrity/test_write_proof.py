@@ -10,8 +10,8 @@ from trioetcd.actors.backend import buckets
 from trioetcd.actors.backend.backend import Backend
 from trioetcd.actors.backend.engine import MemoryEngine
 from trioetcd.actors.mvcc.rows import is_tombstone, parse_row
+from trioetcd.server.integrity.write_proof import LoggedWrites, Proof
 from trioetcd.server.storage.state import ReplicatedState
-from trioetcd.server.storage.write_proof import LoggedWrites, Proof
 from trioetcd.wire.pb import etcdserverpb as pb
 
 LEASE = 7

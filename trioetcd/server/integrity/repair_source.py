@@ -10,8 +10,8 @@ from typing import TYPE_CHECKING
 import trio
 
 from trioetcd.actors.raft.types import REPAIR, Message, MessageType, NodeID
+from trioetcd.server.integrity.repair import MAX_PAUSE
 from trioetcd.server.peer.link import PeerLink
-from trioetcd.server.storage.repair import MAX_PAUSE
 from trioetcd.wire.errors import MemberDamaged, Refused, Status
 from trioetcd.wire.pb import etcdserverpb
 

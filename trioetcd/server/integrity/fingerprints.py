@@ -11,7 +11,7 @@ from trioetcd.actors.kernel import ActorStopped
 from trioetcd.actors.mvcc.history_checksum import HistoryChecksum
 from trioetcd.actors.mvcc.rows import NEVER_COMPACTED, parse_row_key
 from trioetcd.server.api.pipeline.sliced_work import in_turns
-from trioetcd.server.node.duties.differences import Fingerprint
+from trioetcd.server.integrity.differences import Fingerprint
 from trioetcd.wire.errors import MemberDamaged, RequestTimeout, Stopped
 from trioetcd.wire.support.crc import crc32c
 

@@ -34,8 +34,8 @@ from trioetcd.actors.snapshot.recovery import recover
 from trioetcd.actors.wal.disk import Disk
 from trioetcd.actors.wal.segments import LogCorrupt, SegmentsBroken, segments
 from trioetcd.actors.wal.tail import committed_entries
+from trioetcd.server.integrity.write_proof import LoggedWrites, Proof
 from trioetcd.server.storage.state import ReplicatedState
-from trioetcd.server.storage.write_proof import LoggedWrites, Proof
 from trioetcd.wire.errors import EtcdError
 from trioetcd.wire.pb import etcdserverpb
 

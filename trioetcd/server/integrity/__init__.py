@@ -1,0 +1,1 @@
+"""Data integrity: compares the members' data, and repairs a damaged database."""
