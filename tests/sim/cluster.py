@@ -26,7 +26,7 @@ from contextlib import (
 from dataclasses import replace
 from itertools import permutations
 from pathlib import Path
-from typing import Any
+from typing import Any, cast
 
 import trio
 
@@ -169,7 +169,7 @@ async def until(condition: Callable[[], object], seconds: float = 20.0) -> None:
 async def at_once(condition: Callable[[], object], seconds: float = math.inf) -> None:
     """Like `until`, but return before any time passes.  The condition must be cheap."""
     with trio.move_on_after(seconds):
-        await trio.lowlevel.current_clock().wait_for(condition)
+        await cast(SimulatedClock, trio.lowlevel.current_clock()).wait_for(condition)
 
 
 async def changed(value: Callable[[], object]) -> None:

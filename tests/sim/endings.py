@@ -15,7 +15,7 @@ from tests.sim.cluster import Cluster, changed, until, within
 from tests.sim.damage.images import Image
 from tests.sim.faults.processes import keep_starving
 from tests.sim.faults.volumes import recorded_log_end, rolled_back
-from tests.sim.feature import Feature
+from tests.sim.feature import Feature, Settings
 from tests.sim.member import FaultyMember
 from tests.sim.workloads.client import HOUR
 from tests.sim.workloads.probes import expect_writes, write_through
@@ -190,11 +190,15 @@ class HungLeader(Ending):
 
     chance = 0.02
 
+    def configure(self, members: Settings) -> Settings:
+        self._patch(apply, "UNFLUSHED_BYTES", apply.UNFLUSHED_BYTES)  # restores it after the run
+        return members
+
     async def _run(self, cluster: Cluster) -> None:
         leader = await cluster.leader()
         core = leader.node.parts.core
         core.config = replace(core.config, max_unapplied_bytes=1000)
-        self._patch(apply, "UNFLUSHED_BYTES", 0)
+        apply.UNFLUSHED_BYTES = 0
         leader.hang_database(HOUR)
         others = [one for one in cluster.voters if one is not leader]
         await expect_writes(cluster, others, 20, "while the leader's database hangs")

@@ -4,12 +4,11 @@ A feature counts its `uses` from what members did or clients were told, so that 
 switched on and never had anything to do is not reported as tested.
 """
 
-from contextlib import nullcontext, suppress
+from contextlib import suppress
 from dataclasses import replace
 from functools import partial
 from itertools import permutations
 from typing import Any
-from unittest.mock import patch
 
 import trio
 
@@ -39,6 +38,7 @@ from trioetcd.actors.backup.layout import History
 from trioetcd.actors.mvcc import change_feed, store
 from trioetcd.actors.mvcc import txn as transactions
 from trioetcd.actors.raft.core import progress
+from trioetcd.actors.raft.core.config import Config
 from trioetcd.actors.snapshot.actor import Retention
 from trioetcd.actors.watch import catchup
 from trioetcd.cli.util.archive_points import PointRequest, keys_at
@@ -139,11 +139,14 @@ class SmallBuffers(_ForAllCalls):
             await unblock(sink)
 
         def offer_or_block(sink: watch.StreamSink, *arguments: Any) -> bool:
-            is_full = self._rng.random() < 0.15
-            with patch.object(sink, "_limit", 0) if is_full else nullcontext():
+            is_full, limit = self._rng.random() < 0.15, sink._limit
+            sink._limit = 0 if is_full else limit
+            try:
                 return offer(sink, *arguments)
+            finally:
+                sink._limit = limit
 
-        self._patch(components, "Config", partial(components.Config, max_message_entries=1))
+        self._patch(components, "Config", partial(Config, max_message_entries=1))
         self._patch(progress, "REPEATED_PROBE_BYTES", -1)
         self._patch(watch.StreamSink, "offer", offer_or_block)
         self._patch(watch.StreamSink, "_unblock_when_drained", unblock_late)

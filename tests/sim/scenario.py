@@ -17,6 +17,8 @@ from dataclasses import dataclass, replace
 
 from tests.sim.endings import Ending
 from tests.sim.faults import FAULTS
+from tests.sim.faults.injector import Kind
+from tests.sim.feature import Feature
 from tests.sim.features import FEATURES
 
 AIMED = 0.6  # the share of seeds with a fault that waits for the worst moment
@@ -36,7 +38,10 @@ class Scenario:
     def decided(self, seed: int) -> Scenario:
         rng = random.Random(f"scenario {seed}")
         kinds = [FAULTS[name] for name in self.faults or ()]
-        given = [*kinds, *(FEATURES[name] for name in self.features or ())]
+        given: list[Kind | type[Feature]] = [
+            *kinds,
+            *(FEATURES[name] for name in self.features or ()),
+        ]
         [size] = rng.choices(list(SIZES), list(SIZES.values()))
         members = max([size, *(one.voters for one in given)])
         drawn = {name for name, feature in FEATURES.items() if rng.random() < feature.chance}

@@ -35,7 +35,7 @@ def scenario(play, seed: int = 1, members: int = 3, **settings) -> None:
 
 async def until(holds: Callable[[], object]) -> None:
     with trio.fail_after(PATIENCE):
-        await trio.lowlevel.current_clock().wait_for(holds)
+        await trio.lowlevel.current_clock().wait_for(holds)  # type: ignore[attr-defined]
 
 
 def is_damaged(member: FaultyMember) -> bool:

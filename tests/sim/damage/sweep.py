@@ -23,7 +23,7 @@ from unittest.mock import patch
 
 import trio
 
-from tests.sim.checks.linearizability import Violation
+from tests.sim.checks.violations import Violation
 from tests.sim.cluster import Cluster, run_cluster, simple_settings
 from tests.sim.damage.images import FILES, FOLDERS, KINDS, LOG_FILES, Image, damaged
 from tests.sim.member import FaultyMember

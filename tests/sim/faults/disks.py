@@ -1,9 +1,11 @@
 """Disks that are slow, hang, fill up or fail, but keep what was synced."""
 
 import errno
+from typing import cast
 
 import trio
 
+from tests.actors.backup.world import UnreliableExecutor
 from tests.sim.faults.injector import RENEW_SECONDS, Fault, NoVictim
 from tests.sim.member import FaultyMember
 
@@ -105,7 +107,7 @@ async def _fail_writes(fault: Fault, member: FaultyMember, pattern: str) -> None
 
 
 async def lose_backup_destination(fault: Fault) -> None:
-    _, executor = FaultyMember.backup
+    executor = cast(UnreliableExecutor, FaultyMember.backup[1])
     statuses = [one.node.parts.backup.status for one in fault.cluster.voters if one.node]
     fault.measure(lambda: sum(status.failures for status in statuses))
     executor.state = "down"

@@ -3,6 +3,7 @@
 from collections import defaultdict, deque
 from dataclasses import replace
 from functools import partial
+from typing import cast
 
 import trio
 
@@ -101,7 +102,7 @@ class LateProposals(Feature):
             sent.extend(one for one in messages if one.type is MessageType.PROPOSE_IN_TERM)
 
         def deliver(leader: Leader, message: Message, now: float) -> None:
-            raft = leader._raft
+            raft = cast(Raft, leader._raft)
             while sent and sent[0].term < raft.leading_term:
                 raft.step(replace(sent.popleft(), to=raft.id, context=0), now)
                 self.uses += 1

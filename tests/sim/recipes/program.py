@@ -141,7 +141,7 @@ class AsyncioProgram(Program):
         await asyncio.sleep(seconds)
 
     async def in_trio(self, function: Function) -> None:
-        await aio.run(function)
+        await aio.run(function)  # type: ignore[attr-defined]
 
     async def together(self, *functions: Function) -> None:
         with ungrouped():
@@ -150,7 +150,7 @@ class AsyncioProgram(Program):
                     group.create_task(function())
 
     async def _main(self, *tasks: Function) -> None:
-        self.client = aio.in_asyncio(self.client)
+        self.client = aio.in_asyncio(self.client)  # type: ignore[attr-defined]
         await run_in_asyncio(lambda _: self.together(*tasks), object())
 
     async def _cancelled(self, function: Function) -> None:

@@ -3,6 +3,7 @@
 from collections import Counter
 from collections.abc import Callable
 from contextlib import suppress
+from typing import cast
 
 import trio
 
@@ -10,6 +11,7 @@ from tests.sim.recipes.world import BEAT_SECONDS, World
 from trioetcd import EtcdError
 from trioetcd.client.transport.channels import Connection
 from trioetcd.wire.errors import RequestTimeout
+from trioetcd.wire.grpc.client.channel import Channel
 from trioetcd.wire.grpc.client.errors import Unavailable
 from trioetcd.wire.http2.headers import Headers
 
@@ -73,4 +75,5 @@ class RequestFaults:
         await trio.sleep(self._rng.uniform(0, self._rng.choice((0.1, 0.3, 1))))
         self._world.cluster.trace.note("fault", f"late-request: {what} arrives")
         with suppress(EtcdError), trio.move_on_after(1):
-            await self._rng.choice(self._world.admin._endpoints.channels).unary(path, request)
+            channel = self._rng.choice(self._world.admin._endpoints.channels)
+            await cast(Channel, channel).unary(path, request)

@@ -67,7 +67,8 @@ def _confine(message: Message) -> None:
             setattr(message, name, LIMITED + getattr(message, name))
     for field, value in message.ListFields():
         if field.name == "range_end":
-            message.range_end = LIMITED_RANGE[1] if value == b"\0" else LIMITED + value
+            end = LIMITED_RANGE[1] if value == b"\0" else LIMITED + value
+            message.range_end = end  # type: ignore[attr-defined]
         elif field.message_type is not None:
             for inner in [value] if isinstance(value, Message) else value:
                 _confine(inner)
