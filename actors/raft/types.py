@@ -144,8 +144,8 @@ class MessageType(IntEnum):
     READ_INDEX_REPLY = 13  # L: `index` is the answer to the read `context`
     TRANSFER_LEADER = 14  # F: asks to transfer the leadership to member `context`; no term
     PROPOSE_REPLY = 15  # any: the PROPOSE `context` was not appended; `hint` is a DeclineReason
-    # F: a PROPOSE that is appended in its `term` or never. Releases up to 0.11.0 reject this type
-    # as malformed, and etcd is not sent it, so no member can append it without that check.
+    # F: a PROPOSE that is appended in its `term` or never. A member that does not know this type
+    # rejects it as malformed, and etcd is not sent it, so none can append it without that check.
     PROPOSE_IN_TERM = 16
 
 

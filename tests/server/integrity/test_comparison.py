@@ -55,7 +55,7 @@ def test_a_short_fingerprint_is_refused():
         Fingerprint.decode(BEFORE.encode()[:-2])
 
 
-def test_the_fingerprints_of_0_11_0_end_before_the_mark():
+def test_a_fingerprint_that_ends_before_the_mark_is_not_outvoted():
     marked = BEFORE._replace(is_outvoted=True)
     assert Fingerprint.decode(marked.encode()) == marked
     assert Fingerprint.decode(marked.encode()[:-1]) == BEFORE

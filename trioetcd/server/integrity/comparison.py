@@ -2,7 +2,7 @@
 
 It always runs, because it compares checksums that the members keep anyway (`fingerprints.py`).  The
 checks in `corruption.py`, which read all keys and raise an alarm, are optional.  Members that run
-etcd have no fingerprints, and are not compared.  Members of 0.11.0 are compared, but keep serving.
+etcd have no fingerprints, and are not compared.
 """
 
 from contextlib import suppress

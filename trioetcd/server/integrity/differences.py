@@ -18,7 +18,7 @@ from trioetcd.wire.errors import Refused, Status
 
 PARTS = KEYS, LEASES, USERS = "keys", "leases", "users"  # of the data
 _ENCODED = struct.Struct(">QQqqQQQQ?Q")
-_OUTVOTED = b"\1"  # follows the fields above, where 0.11.0 ignores it
+_OUTVOTED = b"\1"  # may follow the fields above
 
 
 class Fingerprint(NamedTuple):

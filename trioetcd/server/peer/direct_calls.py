@@ -135,7 +135,8 @@ class DirectCalls:
             try:
                 return process_in(await self._call(url, IDENTIFY, caller.headers()))
             except EtcdError as error:
-                # Release 0.4 lacks this RPC, and still needs protection from its clones.
+                # Go's etcd lacks this RPC.  It counts as process 0, so that no clone of the member
+                # can take its place.
                 return 0 if lacks_method(error) else None
         return None
 

@@ -10,8 +10,8 @@ exit is reported only if all of the following hold:
 4. This member's control connection to the peer, which was not a tunnel, has ended.
 5. The IP address and port of that connection refuse a new one.
 
-etcd's members, and releases up to 0.11.0, name no source port, and are never reported.  Without a
-report, raft waits for its election timeout.  See `actors/raft/core/quick_election.py`.
+etcd's members name no source port, and are never reported.  Without a report, raft waits for its
+election timeout.  See `actors/raft/core/quick_election.py`.
 """
 
 import errno

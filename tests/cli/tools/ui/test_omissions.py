@@ -269,7 +269,7 @@ async def test_stored_errors_come_first_and_others_are_unknown(page: Page, ours)
                 raise ValueError(number)
     keys = [kv.key for kv in await ours.get_prefix("many/")]
     await ours.delete(keys[-1])  # its record stays
-    await ours.delete(attempt_key(keys[-2]))  # as if release 0.11 had delayed it
+    await ours.delete(attempt_key(keys[-2]))  # as if its error had not been stored
     errors = "[...main.querySelectorAll('[data-label=Error]')].map((one) => one.innerText)"
     await go(page, "/c/ours/queues?name=many")
     await page.shows("Only 20 are shown, first those whose errors are stored.")

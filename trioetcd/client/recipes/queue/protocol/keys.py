@@ -17,9 +17,9 @@
 A STAMP is TIME-RANDOM, or TIME-RANDOM-DIGEST for an item with an id.
 
 An item's value is stored unchanged, and the queue keeps nothing else below `NAME/`, because Go's
-recipe and releases up to 0.11 take every key there.  `is_item` tells items from other keys.  The
-keys with `~` are in the order in which workers need them, so that the server reads only the first
-few, however long the queue is.
+recipe takes every key there.  `is_item` tells items from other keys.  The keys with `~` are in the
+order in which workers need them, so that the server reads only the first few, however long the
+queue is.
 """
 
 import json
