@@ -16,7 +16,7 @@ from trioetcd.cli.text_lines import TextLines
 @pytest.mark.parametrize(
     ("flag", "piped", "password", "warning"),
     [
-        ("--interactive=false", b"correct horse\n", "correct", "pipe the line twice"),
+        ("--interactive=false", b" correct \n", "correct", "spaces around the password"),
         ("--interactive=false", b"correct\r\n", "correct", ""),
         ("--interactive", b"correct horse\n" * 2, "correct horse", ""),
         ("--interactive", b" correct \n" * 2, "correct", "spaces around the password"),
@@ -31,6 +31,27 @@ async def test_a_password_that_is_cut_gets_a_warning(command, flag, piped, passw
         await say(terminal, "auth", "enable")
         name = command.split()[1]
         await say(terminal, f"--user={name}:{password}", "user", "get", name)
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("command", ["add joe", "passwd root"])
+@pytest.mark.parametrize("space", [" ", "\t", "\xa0"])
+async def test_a_passphrase_is_cut_only_under_the_name_etcdctl(command, space):
+    words = ["user", *command.split(), "--interactive=false"]
+    piped = f"correct{space}horse\n".encode()
+    async with open_terminal() as terminal, terminal.client() as client:
+        await say(terminal, "user", "add", "root:x")
+        before = await client.auth.status()
+        done = await terminal.run(*words, stdin=piped)
+        assert (done.status, done.out, "pipe the line twice" in done.err) == (128, "", True)
+        assert "correct" not in done.err
+        assert await client.auth.status() == before
+
+        console = Console(BytesIO(piped), BytesIO(), err := BytesIO(), {})
+        assert await run_ctl(words, console, terminal.network, "etcdctl") == 0
+        assert b"only the first word" in err.getvalue()
+        await say(terminal, "auth", "enable")
+        await say(terminal, f"--user={words[2]}:correct", "user", "get", words[2])
 
 
 @pytest.mark.slow

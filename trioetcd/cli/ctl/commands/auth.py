@@ -7,7 +7,6 @@ from collections.abc import Sequence
 from contextlib import suppress
 from typing import TYPE_CHECKING
 
-from trioetcd.cli.console import Console
 from trioetcd.cli.ctl.command import Command, Invocation
 from trioetcd.cli.ctl.commands.keys import encoded
 from trioetcd.cli.ctl.output import simple
@@ -127,7 +126,7 @@ def _ask_password(invocation: Invocation, name: str) -> str:
     """Ask for a password twice.  Raises CommandFailed if the two differ."""
     console = invocation.session.console
     if not invocation.parsed.is_on("interactive"):
-        return _piped_password(console)
+        return _piped_password(invocation)
     first = console.ask(f"Password of {name}: ")
     if not first:
         raise Misused("empty password")
@@ -136,20 +135,29 @@ def _ask_password(invocation: Invocation, name: str) -> str:
     return first
 
 
-def _piped_password(console: Console) -> str:
-    """The first word of standard input, as in etcdctl, with a warning if that is not the line."""
+def _piped_password(invocation: Invocation) -> str:
+    """The word in the first line of standard input.
+
+    Raises:
+        Misused: the line has several words.  Under the name etcdctl, the first is the password.
+    """
+    console = invocation.session.console
     console.announce_input("Reading the password from standard input, without hiding it.")
     line = console.line()
-    password = next(iter(line.split()), "")
-    if not password:
+    password, *others = line.split() or [""]
+    if others:
+        advice = "to keep its spaces, leave out --interactive=false and pipe the line twice"
+        if invocation.program != "etcdctl":
+            raise Misused(f"--interactive=false reads one word, but the line has several; {advice}")
+        console.complain(
+            f"warning: as in etcdctl, the password is only the first word of the line; {advice}"
+        )
+    elif not password:
         console.complain(
             "warning: the first line of standard input is empty, and so is the password"
         )
     elif password != line:
-        console.complain(
-            "warning: as in etcdctl, the password is only the first word of the line; to keep its "
-            "spaces, leave out --interactive=false and pipe the line twice"
-        )
+        console.complain("warning: the spaces around the password are dropped")
     return password
 
 
