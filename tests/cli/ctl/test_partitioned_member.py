@@ -1,5 +1,6 @@
 """Commands do not pass off the answer of a partitioned or outvoted member as the cluster's."""
 
+import json
 import os
 from io import BytesIO
 from pathlib import Path
@@ -13,6 +14,7 @@ from tests.polling import until
 from tests.seams import open_client
 from trioetcd.cli.console import Console
 from trioetcd.cli.ctl.main import run_ctl
+from trioetcd.cli.tools.du import measure
 
 pytestmark = pytest.mark.slow
 AT_M3 = "--endpoints=http://m3:2379"
@@ -98,5 +100,59 @@ def test_a_partitioned_member_does_not_say_that_no_lock_is_held():
             page = open_pages(endpoints="http://m3:2379", network=network, is_monitored=False)
             async with page as browser:
                 assert (await browser.read("leases"))["status"] >= 500
+
+    operate(play)
+
+
+@pytest.fixture(params=["index", "snapshot", "listing"])
+def way_to_measure(request, monkeypatch):
+    """Take the better ways from `du`, as etcd and a full TMPDIR do."""
+
+    async def nothing(*_):
+        return None
+
+    if request.param != "index":
+        monkeypatch.setattr(measure._Meter, "from_index", nothing)
+    if request.param == "listing":
+        monkeypatch.setattr(measure, "SPARE_BYTES", 1 << 62)
+
+
+@pytest.mark.usefixtures("way_to_measure")
+def test_du_measures_a_partitioned_member_with_a_warning_unless_it_has_a_choice():
+    async def play(operator: Operator) -> None:
+        async def du(endpoints: str) -> tuple[int, str]:
+            done = await operator.terminal.run(endpoints, "du", "new/", "-w", "json")
+            assert done.status == 0, done
+            return json.loads(done.out)["total"]["keys"], done.err
+
+        await operator.ctl("put new/a 1")
+        keys, warning = await du(AT_M3)
+        assert (keys, "warning" in warning) == (1, False)
+        await partition(operator)
+        operator.use("m1", "m2")
+        await trio.sleep(10)  # for an election
+        await operator.ctl("put new/b 1")
+        keys, warning = await du(AT_M3)
+        assert keys == 1
+        assert "http://m3:2379 may be cut off" in warning
+        for _ in range(3):
+            keys, warning = await du(ALL)
+            assert (keys, "warning" in warning) == (2, False)
+        await operator.stop("m1", "m2")
+        keys, warning = await du("--endpoints=http://m1:2379,http://m3:2379")
+        assert (keys, "http://m3:2379 may be cut off" in warning) == (1, True)
+
+    operate(play)
+
+
+@pytest.mark.usefixtures("way_to_measure")
+def test_du_does_not_wait_for_a_stopped_member():
+    async def play(operator: Operator) -> None:
+        await operator.lead("m1")
+        await operator.stop("m3")
+        began = trio.current_time()
+        done = await operator.terminal.run(ALL, "du")
+        assert (done.status, "warning" in done.err) == (0, False)
+        assert trio.current_time() - began < 2
 
     operate(play)

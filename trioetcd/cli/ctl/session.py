@@ -321,9 +321,9 @@ class Session:
             return await client.call(path, request, kind, is_write=is_write)
 
     @asynccontextmanager
-    async def another_client(self) -> AsyncIterator[Client]:
-        """A new client of all endpoints, with its own connections."""
-        async with self._connect(self.access, self.endpoints) as client:
+    async def another_client(self, *endpoints: str) -> AsyncIterator[Client]:
+        """A new client with its own connections, by default to all endpoints."""
+        async with self._connect(self.access, endpoints or self.endpoints) as client:
             if self.access.user:
                 await self._log_in(client)
             yield client

@@ -34,6 +34,7 @@ class Measurement:
     tally: Tally
     database: DatabaseFile | None  # None if the user may not ask for it
     why_no_history: str = ""  # if the history is unknown; the tally then has none
+    doubt: str = ""  # why the figures may be outdated, if the member has not shown otherwise
 
     @property
     def freed_by_compaction(self) -> int | None:

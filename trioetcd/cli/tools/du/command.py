@@ -42,6 +42,8 @@ async def du(invocation: Invocation) -> None:
     text = report_text(found) if style == "simple" else ""
     table = prefix_table(found) if style == "table" else None
     session.show(own_answer(text, lambda: report_json(found), table))
+    if found.doubt:
+        session.console.complain(f"warning: these figures may be outdated, because {found.doubt}")
 
 
 async def _measure(invocation: Invocation, prefix: str) -> Measurement:

@@ -6,12 +6,15 @@
 
 A long history is not replayed.  For every thousand revisions of a watch, etcd reads all later ones
 into memory, and blocks writes meanwhile (etcd server/storage/mvcc/watchable_store.go).
+
+The figures are one member's.  A member that is cut off is measured only if no endpoint leads to a
+member that is up to date.
 """
 
 import json
 from collections.abc import AsyncIterator, Callable, Iterator
 from contextlib import AsyncExitStack, suppress
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from http import HTTPStatus
 from tempfile import TemporaryFile, gettempdir
 from typing import IO
@@ -22,9 +25,9 @@ from trioetcd.actors.bolt.reader import BoltCorrupt
 from trioetcd.actors.bolt.snapshot_file import open_database
 from trioetcd.actors.mvcc.usage import DatabaseFile, KeyUsage, Tally
 from trioetcd.actors.wal.disk import RealDisk
-from trioetcd.cli.ctl.endpoints import reason_of, status_of
+from trioetcd.cli.ctl.endpoints import reason_of
 from trioetcd.cli.ctl.key_history import KeyHistory
-from trioetcd.cli.ctl.member_http import UserPages, unreachable_reason
+from trioetcd.cli.ctl.member_http import UserPages
 from trioetcd.cli.ctl.replay import Replay
 from trioetcd.cli.ctl.session import Session
 from trioetcd.cli.ctl.watchdog import unless_stalled
@@ -37,6 +40,7 @@ from trioetcd.client.values import ALL, prefix_end, prefix_range
 from trioetcd.wire.errors import Compacted, EtcdError, PermissionDenied
 from trioetcd.wire.net.network import reason
 
+CHECK_SECONDS = 5.0  # for a member to show that it is up to date; an election takes less
 PAGE_SECONDS = 30.0  # for a busy member to read one page of its index
 SPARE_BYTES = 256 << 20  # that a snapshot leaves free in TMPDIR, which may be a member's disk
 # A history is short if etcd sends it in one response, or if it is in a small database.
@@ -60,15 +64,18 @@ async def measure(
     start, _ = prefix_range(tally.prefix)
     with session.limit():  # reports a dead cluster or a wrong login in the usual words
         await meter.client.range(start, b"", keys_only=True, serializable=True)
+    doubts: dict[str, str] = {}  # about the endpoints that accept connections
     for endpoint in session.endpoints:
-        if len(session.endpoints) > 1 and await unreachable_reason(session, endpoint):
-            continue  # a frozen member would cost PAGE_SECONDS
-        with suppress(CommandFailed):  # the next endpoint may respond
-            tally.clear()
-            if found := await meter.from_index(UserPages(session, endpoint)):
-                return found
-    tally.clear()
-    return await meter.from_api()
+        with suppress(EtcdError):
+            doubts[endpoint] = await meter.doubt_about(endpoint)
+        if doubts.get(endpoint) == "" and (found := await meter.from_index(endpoint)):
+            return found
+    doubts = doubts or {session.endpoints[0]: "it cannot be reached"}
+    endpoint = min(doubts, key=lambda one: bool(doubts[one]))
+    if not doubts[endpoint]:
+        return await meter.from_api(endpoint, is_current=True)
+    found = await meter.from_index(endpoint) or await meter.from_api(endpoint, is_current=False)
+    return replace(found, doubt=f"{endpoint} may be cut off from the cluster: {doubts[endpoint]}")
 
 
 class _NoSnapshot(Exception):
@@ -95,8 +102,33 @@ class _Meter:
     tally: Tally
     progress: Progress
 
-    async def from_index(self, pages: UserPages) -> Measurement | None:
-        """None if the endpoint cannot tell.  See `server/api/pages/key_pages.py` for the format."""
+    async def doubt_about(self, endpoint: str) -> str:
+        """Why the member may lack writes; empty if it has answered a linearizable read.
+
+        Raises:
+            EtcdError: the endpoint refuses connections, or is silent for --dial-timeout.
+        """
+        [channel] = self.client._endpoints.only(self.session.access.url(endpoint)).channels
+        await channel.connected()
+        try:
+            # A client ends its streams at a member that has stalled, which a snapshot must survive.
+            async with self.session.another_client(endpoint) as client:
+                with trio.move_on_after(CHECK_SECONDS):
+                    await client.range(prefix_range(self.tally.prefix)[0], b"", keys_only=True)
+                    return ""
+        except (EtcdError, CommandFailed) as error:
+            return f"a linearizable read has failed ({reason_of(error)})"
+        return f"it has not reached a majority and caught up within {CHECK_SECONDS:g}s"
+
+    async def from_index(self, endpoint: str) -> Measurement | None:
+        """None if the endpoint cannot tell, as when its HTTP is served on another port."""
+        self.tally.clear()
+        with suppress(CommandFailed):
+            return await self._from_pages(UserPages(self.session, endpoint))
+        return None
+
+    async def _from_pages(self, pages: UserPages) -> Measurement | None:
+        """See `server/api/pages/key_pages.py` for the format."""
         start, end = prefix_range(self.tally.prefix)
         place, total = [start.hex(), 0], 0
         last: list[KeyUsage] = []  # the next page may have further rows of this key
@@ -116,36 +148,39 @@ class _Meter:
         self.progress("keys", total, total)
         return Measurement(self.tally, DatabaseFile(about["size"], about["in_use"]))
 
-    async def from_api(self) -> Measurement:
+    async def from_api(self, endpoint: str, *, is_current: bool) -> Measurement:
+        self.tally.clear()
         start, end = prefix_range(self.tally.prefix)
         with suppress(Compacted), self.session.limit():  # checks the permission, and reads no key
             await self.client.range(start, end, limit=1, revision=1, serializable=True)
         database = None
         with suppress(PermissionDenied), self.session.limit():
-            status = await self.client.maintenance.status()
+            status = await self.client.maintenance.status(self.session.access.url(endpoint))
             database = DatabaseFile(status.db_size_bytes, status.db_in_use_bytes)
         try:
-            return Measurement(self.tally, await self._from_snapshot(database))
+            return Measurement(self.tally, await self._from_snapshot(endpoint, database))
         except _NoSnapshot as error:
             why = f"it is too long to replay without slowing this server down, and {error}"
         try:
-            if await self._from_watch(database):
+            if not is_current:
+                why = "only a member that is up to date can replay it"
+            elif await self._from_watch(database):
                 return Measurement(self.tally, database)
         except Compacted, WatchCompacted:
             why = "it was compacted while it was being read"
         except NoLedger as error:
             why = error.text
         self.tally.clear()
-        async for page in self._listing(0):
+        async for page in self._listing(0, serializable=not is_current):
             self.tally.add(KeyUsage(kv.key, len(kv.key) + len(kv.value), 0, 0) for kv in page)
         return Measurement(self.tally, database, why)
 
-    async def _from_snapshot(self, database: DatabaseFile | None) -> DatabaseFile:
+    async def _from_snapshot(self, endpoint: str, database: DatabaseFile | None) -> DatabaseFile:
         """Raises _NoSnapshot."""
         try:
             # The file has no name, so no copy of the data remains if this process is killed.
             with TemporaryFile() as file, open_ledger(self.tally) as ledger:
-                await self._download(file)
+                await self._download(endpoint, file)
                 reader = open_database(_Downloaded(file))
                 for _ in ledger.add_file(reader):
                     self.progress("bytes", reader.size + reader.size_read, 2 * reader.size)
@@ -162,9 +197,8 @@ class _Meter:
             why = reason(error) if isinstance(error, OSError) else error
             raise _NoSnapshot(f"a snapshot cannot be read by way of TMPDIR ({why})") from error
 
-    async def _download(self, file: IO[bytes]) -> None:
+    async def _download(self, endpoint: str, file: IO[bytes]) -> None:
         space = RealDisk().space(gettempdir())
-        endpoint = await self._responding_endpoint()  # the watchdog has to know the member
         snapshot = self.client.maintenance.snapshot(self.session.access.url(endpoint))
         async with AsyncExitStack() as stack:
             # The first chunk can take long: the member may have other snapshots to send first.
@@ -177,15 +211,6 @@ class _Meter:
                 file.write(chunk)
                 self.progress("bytes", chunks.received_bytes, 2 * chunks.total_bytes)
 
-    async def _responding_endpoint(self) -> str:
-        """The first endpoint that responds; the last one is not tried."""
-        *others, last = self.session.endpoints
-        for endpoint in others:
-            with suppress(CommandFailed, EtcdError):
-                await status_of(self.session, endpoint)
-                return endpoint
-        return last
-
     async def _from_watch(self, database: DatabaseFile | None) -> bool:
         """List the keys at the compacted revision, and replay the rest; False if that is long."""
         start, end = prefix_range(self.tally.prefix)
@@ -197,7 +222,7 @@ class _Meter:
             return False
         self.tally.clear()
         with open_ledger(self.tally) as ledger:
-            async for page in self._listing(first):
+            async for page in self._listing(first, serializable=False):
                 ledger.add((kv.key, kv.value) for kv in page)
             replay = Replay(self.session, start, end, first, last)
             async for event in replay.events():
@@ -206,7 +231,9 @@ class _Meter:
             await _run(ledger.settle())
         return True
 
-    async def _listing(self, revision: int) -> AsyncIterator[tuple[KeyValue, ...]]:
+    async def _listing(
+        self, revision: int, *, serializable: bool
+    ) -> AsyncIterator[tuple[KeyValue, ...]]:
         """The keys in pages, with a pause as long as each read; revision 0: each page's latest.
 
         etcd counts all keys of a range whatever the limit, and writes wait for that.  So a read
@@ -219,7 +246,7 @@ class _Meter:
             stop, began = prefix_end(at[:width]), trio.current_time()
             with self.session.limit():
                 page = await self.client.range(
-                    at, stop, limit=limit, revision=revision, serializable=True
+                    at, stop, limit=limit, revision=revision, serializable=serializable
                 )
             done, total = done + len(page), total or page.count
             self.progress("keys", done, max(total, done))
