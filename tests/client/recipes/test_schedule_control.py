@@ -4,7 +4,7 @@ import asyncio
 import os
 import queue
 import time
-from contextlib import suppress
+from contextlib import asynccontextmanager, suppress
 from datetime import timedelta, timezone
 from functools import partial
 from zoneinfo import ZoneInfo
@@ -13,8 +13,10 @@ import pytest
 import trio
 
 from tests.client.recipes.schedule_workers import one_run, work
+from tests.polling import until
 from trioetcd import MaybeApplied, aio, open_client, open_node
 from trioetcd.client.recipes.schedule.claim import KEPT_RUNS
+from trioetcd.errors import PermissionDenied
 from trioetcd.testing import serve
 from trioetcd.wire.errors import Status
 from trioetcd.wire.support.tasks import background_tasks
@@ -186,7 +188,7 @@ async def test_no_period_begins_during_a_pause(local, control, autojump_clock):
         await control.pause()
         await trio.sleep_until(6.5)
         assert await outcomes(control) == [(0, "succeeded")]
-        assert await local.text("job/running") == "paused"  # for workers of older releases
+        assert await local.get("job/running") is None
         await control.resume()
         await trio.sleep(0.1)
     assert [(run.due, run.missed) for run in runs] == [(0, 0), (6, 2)]
@@ -273,11 +275,17 @@ async def test_a_list_keeps_schedules_with_nested_names_apart(local, autojump_cl
     assert [(one.name, one.every, len(one.runs)) for one in await local.schedules()] == expected
 
 
-async def test_a_repeated_pause_stops_old_workers_after_a_run(local, control, autojump_clock):
-    async with await run_at(local, 0):
-        await control.pause()
+@pytest.mark.parametrize("end", ["resume", "run_now"])
+async def test_a_stored_pause_marker_is_no_run_and_is_deleted(local, control, autojump_clock, end):
+    first = await one_run(local)
     await control.pause()
-    assert await local.text("job/running") == "paused"
+    assert await local.get("job/running") is None
+    await local.put("job/running", "paused")
+    await assert_no_run(local, clock=lambda: 100)
+    await getattr(control, end)()
+    assert (await local.get("job/running") is None) == (end == "resume")
+    assert (await one_run(local, clock=lambda: 100)).token > first.token
+    assert await local.get("job/running") is None
 
 
 async def test_an_unknown_name_is_refused(local, control, autojump_clock):
@@ -329,28 +337,56 @@ async def test_records_give_way_to_runs_under_a_quota(local, autojump_clock, cap
     assert "cannot record its runs: etcdserver: quota exceeded" in caplog.text
 
 
-@pytest.mark.slow
-@pytest.mark.parametrize("has_prefix", [True, False])
-async def test_a_role_needs_only_the_keys_of_the_schedule(url, has_prefix, caplog):
+@asynccontextmanager
+async def app_and_root(url, grants: dict[str, str]):
+    """Clients of the namespace `shop/`.  The role `app` has this access to these prefixes in it."""
     async with open_client(url) as admin:
         for name in ("root", "app"):
             await admin.auth.add_user(name, "secret")
             await admin.auth.add_role(name)
             await admin.auth.grant_role(name, name)
-        if has_prefix:
-            await admin.auth.grant("app", prefix="job/", access="readwrite")
-        for name in ("job/last", "job/running"):
-            await admin.auth.grant("app", name, access="readwrite")
+        for prefix, access in grants.items():
+            await admin.auth.grant("app", prefix=f"shop/{prefix}", access=access)
         await admin.auth.enable()
     async with (
-        open_client(url, user="app", password="secret") as client,
+        open_client(url, user="app", password="secret") as app,
         open_client(url, user="root", password="secret") as root,
     ):
-        control = root.schedule_control("job")
-        await one_run(client, clock=lambda: 0)
+        yield app.namespace("shop/"), root.namespace("shop/")
+
+
+@pytest.mark.slow
+async def test_a_role_needs_only_the_prefix_of_the_schedule(url, caplog):
+    async with app_and_root(url, {"job/": "readwrite"}) as (app, _):
+        control = app.schedule_control("job")
+        await one_run(app, clock=lambda: 0)
         assert await outcomes(control) == [(0, "succeeded")]
         await control.pause()
-        await assert_no_run(client, clock=lambda: 100)
+        await assert_no_run(app, clock=lambda: 100)
         await control.resume()
-        assert (await one_run(client, clock=lambda: 100)).previous_finished
-    assert ("the prefix 'job/~meta/'" in caplog.text) != has_prefix
+        with pytest.raises(PermissionDenied) as caught:
+            async with await run_at(app, 100):
+                await app.get("other")
+    assert "schedule" not in str(caught.value)
+    assert "'shop/__directory/schedules/job'" in caplog.text
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("meta", [{}, {"job/~meta/": "read"}], ids=["none", "read"])
+async def test_a_narrow_role_runs_nothing_until_it_gets_the_prefix_in_the_error(url, meta, caplog):
+    grants = {"job/last": "readwrite", "job/running": "readwrite", **meta}
+    async with app_and_root(url, grants) as (app, root):
+        await one_run(root, clock=lambda: 0)
+        for call in partial(one_run, app), app.schedule_control("job").pause:
+            with pytest.raises(PermissionDenied, match=r"prefix 'shop/job/'.*'shop/job/~meta/'"):
+                await call()
+        has_run = trio.Event()
+
+        async def job():
+            has_run.set()
+
+        app.run_on_schedule("job", job, every=100)
+        await until(lambda: "prefix 'shop/job/'" in caplog.text)
+        assert await outcomes(root.schedule_control("job")) == [(0, "succeeded")]
+        await root.auth.grant("app", prefix="shop/job/", access="readwrite")
+        await until(has_run.is_set)

@@ -43,7 +43,7 @@ BUGS = [
     Bug(
         "steering-keeps-a-cancelled-claim",
         LostJob,
-        [Edit(CLAIM, "self.can_withdraw = state.has_meta", "self.can_withdraw = False")],
+        [Edit(CLAIM, "self.can_withdraw = True", "self.can_withdraw = False")],
         FOCUS + "cancellation",
     ),
     Bug(

@@ -47,18 +47,15 @@ class Claim:
         self.missed = missed
         self.why_unrecorded = ""  # the refusal of a quota
         self.token = 0  # until the claim has succeeded
-        self.can_withdraw = state.has_meta  # otherwise `NAME/last` does not say whose claim it is
+        self.can_withdraw = True  # unless `NAME/last` has no space to say whose claim it is
         self._client = client
         self._state = state
         self._keys = state.keys
-        self._last = LastPeriod(
-            last_period, finished=False, claim=f"{lease.id:x}" if state.has_meta else ""
-        )
+        self._last = LastPeriod(last_period, finished=False, claim=f"{lease.id:x}")
         self._record_key = b""  # empty if the run is not recorded
-        self._records_success = state.has_meta
+        self._records_success = True
         self._meta_changes: dict[bytes, bytes | None] = {}  # None deletes a key
-        if state.has_meta:
-            self._prepare_meta_changes()
+        self._prepare_meta_changes()
 
     def _prepare_meta_changes(self) -> None:
         keys, changes = self._keys, self._meta_changes
@@ -78,8 +75,6 @@ class Claim:
 
     async def acquire(self, also: list[Operation]) -> bool:
         """Write the claim together with `also`.  False if the schedule has changed meanwhile."""
-        if not self._state.has_meta:
-            return await self._write_claim(b"", [])
         writes = [_write(name, value) for name, value in self._meta_changes.items()]
         try:
             return await self._write_claim(encode(self.record), [*writes, *also])
@@ -100,7 +95,7 @@ class Claim:
                 writes.append(put(keys.requested, CLEARED))
             has_success = self._state.get(keys.success) is not None
             self._records_success = has_success and keys.success not in deleted
-            with suppress(QuotaExceeded, PermissionDenied):
+            with suppress(QuotaExceeded, PermissionDenied):  # a role may lack the directory
                 is_won = await self._write_claim(b"", writes)
                 self.why_unrecorded = str(refusal)
                 return is_won
@@ -108,9 +103,7 @@ class Claim:
 
     async def _write_claim(self, running_value: bytes, writes: list[Operation]) -> bool:
         keys = self._keys
-        compared = [keys.last, keys.running]
-        if self._state.has_meta:
-            compared += [keys.paused, keys.requested]
+        compared = [keys.last, keys.running, keys.paused, keys.requested]
         done, _ = await settle(
             self._client,
             when=[self._state.is_unchanged(name) for name in compared],

@@ -20,6 +20,7 @@ from trioetcd.client.recipes.schedule.state import (
     SET,
     ScheduleKeys,
     ScheduleState,
+    explaining_denial,
     read_state,
     read_states,
 )
@@ -69,14 +70,13 @@ class ScheduleControl:
 
     async def status(self) -> ScheduleStatus | None:
         """Return the schedule's times and last runs, or None if there is no such schedule."""
-        state = await read_state(self._client, self._keys)
+        with explaining_denial(self._client, self._keys):
+            state = await read_state(self._client, self._keys)
         return _status(state, wall_clock()) if state.exists else None
 
     async def pause(self) -> None:
         """Let no further period begin until `resume`.  A run in progress continues."""
-        running = self._keys.running
-        mark = txn(when=[key(running).is_absent], then=[put(running, PAUSE_MARKER)])
-        await self._change(self._keys.paused, SET, [mark])
+        await self._change(self._keys.paused, SET)
 
     async def resume(self) -> None:
         """End a pause.  If periods were missed, the most recent one is due at once."""
@@ -93,14 +93,16 @@ class ScheduleControl:
         await self._change(self._keys.requested, SET)
 
     async def _change(self, flag: bytes, value: bytes, also: Sequence[Operation] = ()) -> None:
-        state = await read_state(self._client, self._keys)
+        with explaining_denial(self._client, self._keys):
+            state = await read_state(self._client, self._keys)
         if not state.exists:
             raise LookupError(f"there is no schedule named {shown(self._keys.name)!r}")
         then = [*also] if state.is_set(flag) == (value == SET) else [put(flag, value), *also]
         # If the condition fails, another program or an earlier copy has changed the flag.  As each
         # write toggles it, the flag has then had this value at some moment during the call.
         when = [state.is_unchanged(flag)]
-        await settle(self._client, when, then, deadline=call_deadline(self._client))
+        with explaining_denial(self._client, self._keys):
+            await settle(self._client, when, then, deadline=call_deadline(self._client))
 
 
 async def list_schedules(client: KV) -> list[ScheduleStatus]:

@@ -5,8 +5,8 @@ period to this key, and workers claim only later periods.  The value is JSON:
 
     {"due": 1700000000.0, "finished": false, "claim": "694d8b2a"}
 
-Workers of releases 0.4 and 0.5 share the key, and know only `due` and `finished`.  The other fields
-are therefore optional, and are left out when they have their defaults.
+Releases 0.4 and 0.5 have stored only `due` and `finished`.  The other fields are therefore
+optional, and are left out when they have their defaults.
 """
 
 import json

@@ -54,9 +54,9 @@ from trioetcd.client.recipes.schedule.records import (
     encode,
 )
 from trioetcd.client.recipes.schedule.state import (
-    PAUSE_MARKER,
     ScheduleKeys,
     ScheduleState,
+    explaining_denial,
     read_state,
 )
 from trioetcd.client.recipes.schedule.times import Times
@@ -71,7 +71,6 @@ from trioetcd.wire.errors import (
     LeaseNotFound,
     NoAnswer,
     NoSpace,
-    PermissionDenied,
     QuotaExceeded,
 )
 
@@ -157,12 +156,8 @@ class Schedule:
         claim: Claim | None = None
         try:
             async with AsyncExitStack() as stack:
-                try:
-                    claim = await self._next_claim(stack, waiting, has_meta=True)
-                except PermissionDenied:
-                    claim = await self._next_claim(stack, waiting, has_meta=False)
-                    prefix = shown(self._endpoints.prefix + self._keys.meta)
-                    self._warn_of_records(f"this user may not read and write the prefix {prefix!r}")
+                with explaining_denial(self._client, self._keys):
+                    claim = await self._next_claim(stack, waiting)
                 if claim.why_unrecorded:
                     self._warn_of_records(claim.why_unrecorded)
                 guard = self._locks.guard(self._keys.running, claim.token, claim.lease)
@@ -212,29 +207,26 @@ class Schedule:
         finally:
             ended.cancel()
 
-    async def _next_claim(
-        self, stack: AsyncExitStack, waiting: Waiting, *, has_meta: bool
-    ) -> Claim:
+    async def _next_claim(self, stack: AsyncExitStack, waiting: Waiting) -> Claim:
         """Wait until this worker has claimed a run; its lease is left on the `stack`."""
         while True:
             with waiting():
-                state, now = await self._wait_until_due(has_meta)
+                state, now = await self._wait_until_due()
             if (claim := await self._try_to_claim(stack, waiting, state, now)) is not None:
                 return claim
             await trio.sleep(self._endpoints.retry._pause(0, self._endpoints.rng))
 
-    async def _wait_until_due(self, has_meta: bool) -> tuple[ScheduleState, int]:
+    async def _wait_until_due(self) -> tuple[ScheduleState, int]:
         """Wait until a run may be claimed, and return the state and the time that allow it."""
         while True:
-            state = await self._read(has_meta)
+            state = await self._read()
             last = state.last_period()
             if last is None and self._not_before is not None:
                 skipped = self._timetable.latest(self._now())
                 if skipped < self._not_before:
                     await self._record_start(skipped)
                     continue
-            if has_meta:
-                await self._publish(state)
+            await self._publish(state)
             now = self._now()
             due = self._timetable.latest(now)
             is_wanted = self._is_open(state, due) or state.is_set(self._keys.requested)
@@ -253,8 +245,8 @@ class Schedule:
         done = state.done_until(self._timetable)
         return (done is None or done < due) and not state.is_set(self._keys.paused)
 
-    async def _read(self, has_meta: bool) -> ScheduleState:
-        read = partial(read_state, self._client, self._keys, has_meta=has_meta)
+    async def _read(self) -> ScheduleState:
+        read = partial(read_state, self._client, self._keys)
         state = await (retry_forever(self._endpoints, read) if self._has_begun else read())
         self._has_begun = True
         return state
@@ -265,14 +257,12 @@ class Schedule:
         with trio.move_on_after(MAX_SLEEP_SECONDS):  # also since a restore lowers the revisions
             if running is not None and state.is_occupied:
                 await until_deleted(self._endpoints, running.key, running.create_revision, seen)
-            elif state.has_meta:
+            else:
                 watch = self._client.watch(
                     prefix=self._keys.meta, start_revision=seen + 1, relist=True
                 )
                 with trio.move_on_after(until_next_period):
                     await watch.once()
-            else:
-                await trio.sleep(until_next_period)
 
     async def _record_start(self, skipped: int) -> None:
         """Record a new schedule, so that its first run is made up for if no worker is up then."""
@@ -280,13 +270,10 @@ class Schedule:
         await settle(self._client, [key(self._keys.last).is_absent], [put(self._keys.last, start)])
 
     async def _publish(self, state: ScheduleState) -> None:
-        """Write what only other programs need: the name, the times and the marker of a pause."""
+        """Write what only other programs need: the name and the times."""
         keys = self._keys
         await self._entry.ensure()
         with suppress(QuotaExceeded, NoSpace):
-            if state.is_set(keys.paused) and state.get(keys.running) is None:
-                when = [state.is_unchanged(keys.paused), state.is_unchanged(keys.running)]
-                await settle(self._client, when, [put(keys.running, PAUSE_MARKER)])
             # Only once, or workers with different times would keep waking each other.
             if not self._has_published_times or state.get(keys.times) is None:
                 if writes := self._times_writes(state):
@@ -295,7 +282,7 @@ class Schedule:
 
     def _times_writes(self, state: ScheduleState) -> list[Operation]:
         """The writes that record this worker's times, unless they are recorded already."""
-        if not state.has_meta or decode(Times, state.get(self._keys.times)) == self._times:
+        if decode(Times, state.get(self._keys.times)) == self._times:
             return []
         now = self._now()
         runs_at_once = self._times.cron is None and self._times.max_lateness is None

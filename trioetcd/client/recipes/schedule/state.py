@@ -9,18 +9,19 @@
     NAME/~meta/paused       a flag: no period may begin
     NAME/~meta/requested    a flag: `run_now` waits for a worker
 
-Workers of releases 0.4 and 0.5 use only the first two keys, and so do workers whose role allows no
-more.  To make these workers wait too, a paused schedule occupies `NAME/running` with a marker.
+Releases up to 0.12 also store a pause as a marker in `NAME/running`, without a lease.  The marker
+is no run, so a claim overwrites it, and `resume` deletes it.
 
 A flag is cleared by a put, so that its revision does not repeat, and a delayed copy of a write
 cannot set it a second time.  It is deleted only if a quota leaves no other way to run the job.
 """
 
-from collections.abc import Sequence
-from contextlib import suppress
+from collections.abc import Iterator, Sequence
+from contextlib import contextmanager, suppress
 from dataclasses import replace
 from math import inf
 
+from trioetcd.client.errors import shown
 from trioetcd.client.kv import KV
 from trioetcd.client.recipes.causes import CRASHED
 from trioetcd.client.recipes.clock import MILLISECONDS
@@ -78,12 +79,11 @@ def is_schedule_key(kv: KeyValue) -> bool:
 
 
 class ScheduleState:
-    """A schedule's keys at one revision.  Without `has_meta`, only the first two were read."""
+    """A schedule's keys at one revision."""
 
-    def __init__(self, keys: ScheduleKeys, read: Txn, *, has_meta: bool) -> None:
+    def __init__(self, keys: ScheduleKeys, read: Txn) -> None:
         self.keys = keys
         self.revision = read.revision
-        self.has_meta = has_meta
         self._found = {kv.key: kv for listing in read.listings for kv in listing}
 
     def get(self, name: bytes) -> KeyValue | None:
@@ -106,8 +106,7 @@ class ScheduleState:
     @property
     def is_occupied(self) -> bool:
         """Whether a worker has to wait until `NAME/running` is deleted."""
-        value = self.value(self.keys.running)
-        return value is not None and not (self.has_meta and value == PAUSE_MARKER)
+        return self.value(self.keys.running) not in (None, PAUSE_MARKER)
 
     def last_period(self) -> LastPeriod | None:
         """Raises ValueError if the key holds something else."""
@@ -166,21 +165,34 @@ class ScheduleState:
         return RunRecord(due, FAILED, error=NOT_RECORDED)
 
 
-async def read_state(client: KV, keys: ScheduleKeys, *, has_meta: bool = True) -> ScheduleState:
-    return ScheduleState(keys, await client.txn(then=_reads(keys, has_meta)), has_meta=has_meta)
+async def read_state(client: KV, keys: ScheduleKeys) -> ScheduleState:
+    return ScheduleState(keys, await client.txn(then=_reads(keys)))
 
 
 async def read_states(client: KV, names: Sequence[bytes]) -> list[ScheduleState]:
     """Read several schedules in one request.  Those that the user may not read are left out."""
     schedules = [ScheduleKeys(name) for name in names]
     try:
-        read = await client.txn(then=[one for keys in schedules for one in _reads(keys, True)])
+        read = await client.txn(then=[one for keys in schedules for one in _reads(keys)])
     except PermissionDenied:
         if len(names) == 1:
             return []
         return [state for name in names for state in await read_states(client, [name])]
-    return [ScheduleState(keys, read, has_meta=True) for keys in schedules]
+    return [ScheduleState(keys, read) for keys in schedules]
 
 
-def _reads(keys: ScheduleKeys, has_meta: bool) -> list[Operation]:
-    return [get(keys.last), get(keys.running), *([get_prefix(keys.meta)] if has_meta else [])]
+def _reads(keys: ScheduleKeys) -> list[Operation]:
+    return [get(keys.last), get(keys.running), get_prefix(keys.meta)]
+
+
+@contextmanager
+def explaining_denial(client: KV, keys: ScheduleKeys) -> Iterator[None]:
+    """Append the prefix that the role needs to the message of `PermissionDenied`."""
+    try:
+        yield
+    except PermissionDenied as error:
+        namespace = client._endpoints.prefix
+        prefix, meta = shown(namespace + keys.name + b"/"), shown(namespace + keys.meta)
+        need = f"The schedule needs to read and write the prefix {prefix!r}, including {meta!r}."
+        error.text = f"{error.text}.  {need}"  # type: ignore[misc]
+        raise
