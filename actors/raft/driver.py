@@ -85,7 +85,8 @@ class Driver:
         self._peers = peers
         self._snapshots: deque[Write] = deque()  # leaders' snapshots that are being written
         self._transfers: deque[ReplySlot[None]] = deque()  # callers that wait for another leader
-        self._awaited = 0, status.current_at  # a commit index of the leader, and when it arrived
+        # On a replica, a commit index of the leader, and the time at which it arrived.
+        self._lag_sample = 0, status.current_at
 
     # Events
 
@@ -99,15 +100,19 @@ class Driver:
                 self._note_lag(message.index, now)
         if message.type is _PROPOSE_REPLY:
             proposer.declined(message, now)
-        elif message.sender == proposer.lost_leader and message.type in LEADER_MESSAGES:
+        elif message.sender == proposer.unusable_leader and message.type in LEADER_MESSAGES:
             proposer.leader_heard(now)
 
     def _note_lag(self, commit: int, now: float) -> None:
-        """Handle the commit index in a heartbeat to a replica."""
-        applied, (index, since) = self.core.log.applied, self._awaited
+        """Update a replica's lag from the leader's commit index, which only replicas are sent.
+
+        A busy replica may never reach the newest commit index. So one sample is kept until its
+        index is applied: the replica is then current as of the time of that sample.
+        """
+        applied, (index, since) = self.core.log.applied, self._lag_sample
         if applied >= index:
             self.status.current_at = now if applied >= commit else since
-            self._awaited = commit, now
+            self._lag_sample = commit, now
 
     def persisted(self, receipt: int, now: float) -> None:
         """Writes up to `receipt` are durable; leaders' snapshots among them are installed."""
@@ -160,7 +165,9 @@ class Driver:
     def exited(self, peers: Iterable[NodeID], now: float) -> None:
         """The processes of these members have exited."""
         for peer in peers:
-            self.proposer.unreachable(peer)  # its last messages may have come after that report
+            # The broken connection was reported already, but a last message of the peer may have
+            # made it look usable again.
+            self.proposer.unreachable(peer)
             self.core.report_exit(peer, now)
 
     def transfer_leadership(self, to: NodeID, reply: ReplySlot[None], now: float) -> None:

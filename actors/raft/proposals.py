@@ -12,7 +12,7 @@ A follower proposes an entry again only if the first attempt can never be commit
   a later term without meeting it. Terms never fall in the log. A snapshot hides entries, so it
   ends all proposals.
 
-Otherwise, if the leader that received an entry is lost, the entry's outcome is unknown.
+Otherwise, if the leader that received an entry is replaced, the entry's outcome is unknown.
 
 A member's proposals may fail, but they do not overtake each other. Three rules keep that order:
 
@@ -39,6 +39,7 @@ from trioetcd.actors.raft.proposal_queue import Caller, Proposal, ProposalQueue
 from trioetcd.actors.raft.proposal_timing import ProposalTiming
 from trioetcd.actors.raft.status import RaftStatus
 from trioetcd.actors.raft.types import (
+    FORWARDED,
     NO_NODE,
     ConfChange,
     ConfChangeMalformed,
@@ -75,7 +76,7 @@ class Request(Protocol):
 
     @property
     def term(self) -> int | None:
-        """The term in which this member must lead, or None."""
+        """For a leader's own decision, the term in which it must lead; for a write, None."""
         ...
 
     @property
@@ -95,7 +96,26 @@ class _PreviousLeader:
 
 
 class Proposer:
-    """Proposals of one member's clients."""
+    """Proposals of one member's clients.
+
+    Two independent pieces of state follow the leaders. First, clients' writes are queued while
+    there is an `unusable_leader`, because sending them there would leave their outcome unknown:
+
+        set      `unreachable`     the connection to the leader broke
+                 `declined`        the leader says that it does not lead
+        cleared  `leader_heard`    it has sent entries, a heartbeat or a snapshot again
+                 `leader_changed`  raft knows another leader, or none
+
+    Second, a replaced leader may still decline what it was sent, which is better than an unknown
+    outcome. So `_previous` is awaited before those proposals fail:
+
+        begins   `leader_changed`  a leader of a later term than `_sent_term` is known
+        ends     `retry_waiting`   an election timeout has passed
+                 `unreachable`     its connection broke; if it did so earlier, there is no wait
+
+    In each step the driver first reports messages and broken connections, then calls
+    `retry_waiting`, and last `leader_changed`. Until then, only the core knows of a new leader.
+    """
 
     def __init__(self, core: Raft, status: RaftStatus, request_id: Callable[[bytes], int]) -> None:
         """`request_id` returns the id in an entry's data, or 0 if it has none."""
@@ -104,11 +124,10 @@ class Proposer:
         self._timeout = REQUEST_TIMEOUT_SECONDS + 2 * core.config.election_timeout
         self._numbers = count(1)
         self._queue = ProposalQueue()
-        self._last_appended = 0  # the number of the newest proposal that was appended here
+        self._last_appended = 0  # the number of the newest client's proposal that was appended here
         self.appended = AppendedProposals()
         self.forwarded = ForwardedProposals(request_id)
-        # A leader whose connection broke, until it sends a message again.
-        self.lost_leader: NodeID | None = None
+        self.unusable_leader: NodeID | None = None
         # Leader and term of the last forwarded proposal.
         self._sent_to, self._sent_term = NO_NODE, 0
         self._has_connection_broken = False  # to that leader, since that proposal
@@ -139,13 +158,14 @@ class Proposer:
 
     def _submit(self, proposal: Proposal, now: float) -> None:
         """Send a new proposal, or queue it. A leader's own decisions wait for no client's write."""
-        is_held = proposal.term is None and (self._queue.waiting or self._must_wait(now))
+        is_clients_write = proposal.term is None
+        is_held = is_clients_write and (self._queue.waiting or self._must_wait(now))
         if is_held or not self._send(proposal, now):
             self._enqueue(proposal, now)
 
     def _must_wait(self, now: float) -> bool:
         """Whether the way to the leader is broken, or an older proposal may return (rule 1)."""
-        if self.lost_leader is not None:
+        if self.unusable_leader is not None:
             return True
         forwarded = self.forwarded
         return bool(forwarded.groups) and forwarded.may_return(self._core.term, now - self._timeout)
@@ -153,26 +173,27 @@ class Proposer:
     def _send(self, proposal: Proposal, now: float) -> bool:
         """Append, forward or refuse a proposal; returns False if it has to wait."""
         core, reply, change = self._core, proposal.reply, proposal.change
-        if proposal.term is not None and proposal.term != core.leading_term:
+        is_clients_write = proposal.term is None
+        if not is_clients_write and proposal.term != core.leading_term:
             reply.refuse(LeaderChanged())
             return True
         try:
             if change is None:
-                first = core.propose(proposal.entries, now)
+                first_index = core.propose(proposal.entries, now)
             else:
-                first = core.propose_conf_change(change, now)
+                first_index = core.propose_conf_change(change, now)
         except RaftRefusal as refusal:
             if refusal.is_temporary:
                 return False
             self._status.proposals_failed += len(proposal.entries)
             reply.refuse(refusal.client_error())
             return True
-        if not first:
+        if first_index == FORWARDED:
             self._track_forwarded(proposal, now)
             return True
-        last = core.log.last_index
-        self.appended.append(AppendedBatch(first, last, core.term, reply, proposal.timing), now)
-        if proposal.term is None:
+        batch = AppendedBatch(first_index, core.log.last_index, core.term, reply, proposal.timing)
+        self.appended.append(batch, now)
+        if is_clients_write:
             self._last_appended = proposal.number
         return True
 
@@ -195,6 +216,7 @@ class Proposer:
         core = self._core
         self._sent_to, self._sent_term = core.leader, core.term
         self._has_connection_broken = False
+        # The core has just put the entries into the forwarder's newest message.
         token, is_bound = core.forwarder.token, bool(core.forwarder.term)
         self.forwarded.expect(token, proposal, core.term, now, is_bound=is_bound)
 
@@ -204,11 +226,11 @@ class Proposer:
         The sender of `message` guarantees that they are in no log and on their way to none.
         """
         core = self._core
-        refusal = REFUSAL_OF_REASON.get(message.hint)
+        refusal = REFUSAL_OF_REASON.get(message.hint)  # None if the reason is NOT_LEADING
         if refusal is None and message.sender == core.leader and message.term == core.term:
             # It has stopped leading, and the next leader is not known yet.
-            self.lost_leader = core.leader
-        proposals = self.forwarded.withdraw(message.context)
+            self.unusable_leader = core.leader
+        proposals = self.forwarded.take_declined(message.context)
         if refusal is None:
             self._propose_again(proposals, now)
         else:
@@ -227,30 +249,30 @@ class Proposer:
     def unreachable(self, peer: NodeID) -> None:
         """The connection to `peer` broke, so it cannot decline anything."""
         if peer == self._core.leader:
-            self.lost_leader = peer
+            self.unusable_leader = peer
         if peer == self._sent_to:
             self._has_connection_broken = True
         if peer == self._previous.leader:
-            self._forget_previous()
+            self._stop_awaiting_previous_leader()
 
-    def _remember_previous(self, now: float) -> None:
-        """Remember the previous leader, which declines proposals that reached it too late."""
+    def _await_previous_leader(self, now: float) -> None:
+        """Give the previous leader time to decline the proposals that reached it too late."""
         self._previous = _PreviousLeader(
             self._sent_to, self._sent_term, now + self._core.config.election_timeout
         )
         self._sent_to = NO_NODE
 
-    def _forget_previous(self) -> None:
+    def _stop_awaiting_previous_leader(self) -> None:
         """Expect no answer from the previous leader: the outcome of what it was sent is unknown."""
         term, self._previous = self._previous.term, _PreviousLeader()
-        self.forwarded.lose_leaders(term)
+        self.forwarded.expect_no_declines(term)
 
     # Queued proposals
 
     def retry_waiting(self, now: float) -> None:
         """Propose what is queued if that is possible again. Called in every step."""
         if now >= self._previous.until:
-            self._forget_previous()
+            self._stop_awaiting_previous_leader()
         if self._queue.waiting:
             self._propose_queued(now)
 
@@ -260,17 +282,17 @@ class Proposer:
         Proposals that went to the previous leader will soon be declined, or are lost.
         """
         if leader and self._sent_to and self._sent_term < self._core.term:
-            self._remember_previous(now)
+            self._await_previous_leader(now)
             if self._has_connection_broken:
-                self._forget_previous()
-        if leader != self.lost_leader:
-            self.lost_leader = None
+                self._stop_awaiting_previous_leader()
+        if leader != self.unusable_leader:
+            self.unusable_leader = None
             if leader:
                 self._propose_queued(now)
 
     def leader_heard(self, now: float) -> None:
         """The leader whose connection broke has sent a message again."""
-        self.lost_leader = None
+        self.unusable_leader = None
         self._propose_queued(now)
 
     def _propose_queued(self, now: float) -> None:
@@ -278,9 +300,10 @@ class Proposer:
         queue = self._queue
         while queue.waiting and self._core.leader and not self._must_wait(now):
             proposal = queue.take_oldest()
+            newest_in_log = max(self._last_appended, self.forwarded.newest_possibly_appended)
             if now - proposal.since >= self._timeout:
                 proposal.reply.refuse(NoLeader())
-            elif proposal.number < max(self._last_appended, self.forwarded.last_kept):  # rule 2
+            elif proposal.number < newest_in_log:  # rule 2
                 proposal.reply.refuse(LeaderChanged())
             elif (wanted := proposal.without_ended_calls()) and not self._send(wanted, now):
                 queue.add(wanted)  # it fits, because it has just left
@@ -325,7 +348,8 @@ class AppendedProposals:
     def __init__(self) -> None:
         self.batches: deque[AppendedBatch] = deque()
         self._results: list[Result] = []  # of the first batch, as far as it is applied
-        # Timed batches that have not reached these stages, as (last index, timing).
+        # The timings of batches that have not reached these stages. Where the stage depends on an
+        # index, each is paired with its batch's last index.
         self._unproposed: list[ProposalTiming] = []
         self._unwritten: deque[tuple[int, ProposalTiming]] = deque()
         self._uncommitted: deque[tuple[int, ProposalTiming]] = deque()
@@ -428,26 +452,29 @@ class _Group(NamedTuple):
 class ForwardedProposals:
     """The batches that this member forwarded to a leader, in the order of their messages.
 
-    An applied entry is recognized by its request id. A lost leader takes proposals with it: once an
-    entry of a later term is applied, those that were bound to their term can be proposed again, and
-    the outcome of the others is unknown.
+    Each proposal is one *group*, whose id is its first request id. An applied entry is recognized
+    by its request id. A group leaves in one of two ways:
 
-    Invariant: a group is dropped as a whole, answered or forgotten; terms and numbers ascend.
+    - It is *unappended*, and returns to the proposer: it was declined, or it was bound to its term
+      and an entry of a later term is applied before any of its own.
+    - It is *possibly appended*, which counts for rule 2: it was applied, or its outcome is unknown.
+
+    Invariant: a group leaves as a whole; the groups' terms and proposal numbers ascend.
     """
 
     def __init__(self, request_id: Callable[[bytes], int]) -> None:
         self._request_id = request_id
-        self.groups: dict[int, _Group] = {}  # by the first request id
-        self._group_of: dict[int, int] = {}
-        self._lost_term = 0  # what was sent up to this term cannot be declined any more
-        self._applied_term = 0
-        self._last_settled = 0  # the number of the newest proposal that has left for good
+        self.groups: dict[int, _Group] = {}  # by group id
+        self._group_of: dict[int, int] = {}  # group ids by request id
+        self._no_declines_through = 0  # what was sent up to this term cannot be declined any more
+        self._applied_term = 0  # of the last applied entry that `answer` has seen
+        self._newest_removed = 0  # the highest number of a proposal that left as possibly appended
 
     @property
-    def last_kept(self) -> int:
+    def newest_possibly_appended(self) -> int:
         """The number of the newest proposal that may be in a log, or on its way into one."""
         newest = next(reversed(self.groups.values()), None)
-        return max(self._last_settled, newest.proposal.number if newest else 0)
+        return max(self._newest_removed, newest.proposal.number if newest else 0)
 
     def may_return(self, term: int, expired: float) -> bool:
         """Whether the newest group was sent before `term`, and later than the time `expired`."""
@@ -458,42 +485,42 @@ class ForwardedProposals:
         self, token: int, proposal: Proposal, term: int, now: float, *, is_bound: bool = False
     ) -> None:
         """Add a proposal that was sent in `term`, in the message `token`."""
-        self._forget_old(now)
+        self._fail_old(now)
         change = proposal.change
         ids = [*map(self._request_id, proposal.entries)] if change is None else [change.id]
-        first = ids[0]
-        self.groups[first] = _Group(token, proposal, ids, term, is_bound, now, {})
-        for one in ids:
-            self._group_of[one] = first
+        group_id = ids[0]
+        self.groups[group_id] = _Group(token, proposal, ids, term, is_bound, now, {})
+        for request_id in ids:
+            self._group_of[request_id] = group_id
 
-    def _forget_old(self, now: float) -> None:
+    def _fail_old(self, now: float) -> None:
         while self.groups:
-            first, oldest = next(iter(self.groups.items()))
+            group_id, oldest = next(iter(self.groups.items()))
             if len(self.groups) < MAX_GROUPS and now - oldest.sent_at < FORGOTTEN_SECONDS:
                 return
-            self._forget(first)
+            self._remove_possibly_appended(group_id)
             _refuse(oldest.proposal.reply, RequestTimeout())
 
-    def withdraw(self, token: int) -> list[Proposal]:
+    def take_declined(self, token: int) -> list[Proposal]:
         """Remove and return the proposals of a declined message: they will never be in a log."""
         found = {}
-        for first, group in self.groups.items():
+        for group_id, group in self.groups.items():
             if group.token > token:
                 break
             if group.token == token:
-                found[first] = group
-        return self._take(found)
+                found[group_id] = group
+        return self._remove_unappended(found)
 
-    def _take(self, found: dict[int, _Group]) -> list[Proposal]:
+    def _remove_unappended(self, found: dict[int, _Group]) -> list[Proposal]:
         """Remove groups that are in no log, and return their proposals."""
-        for first in found:
-            self._remove(first)
+        for group_id in found:
+            self._remove(group_id)
         return [group.proposal for group in found.values() if not group.proposal.reply.done]
 
     def give_up(self) -> None:
         """Refuse everything: a leader's snapshot may include the proposals or not."""
-        for first, group in list(self.groups.items()):
-            self._forget(first)
+        for group_id, group in list(self.groups.items()):
+            self._remove_possibly_appended(group_id)
             _refuse(group.proposal.reply, RequestTimeout())
 
     def answer(self, entries: Sequence[Entry], results: Sequence[Result]) -> list[Proposal]:
@@ -502,67 +529,69 @@ class ForwardedProposals:
         Removes and returns the proposals that these entries show can never be committed.
         """
         for entry, result in zip(entries, results, strict=True):
-            one = self._id_of(entry)
-            first = self._group_of.get(one)
-            if first is not None:
-                self._add_result(first, one, result)
+            request_id = self._id_of(entry)
+            group_id = self._group_of.get(request_id)
+            if group_id is not None:
+                self._add_result(group_id, request_id, result)
         before, self._applied_term = self._applied_term, entries[-1].term
         outdated = self._take_outdated() if self._applied_term > before else []
-        self._give_up_lost()
+        self._fail_undecided()
         return outdated
 
     def _take_outdated(self) -> list[Proposal]:
         """Remove the groups that were bound to an earlier term, unless a part was applied."""
-        return self._take(
+        return self._remove_unappended(
             {
-                first: group
-                for first, group in self.groups.items()
+                group_id: group
+                for group_id, group in self.groups.items()
                 if group.is_bound and group.term < self._applied_term and not group.found
             }
         )
 
-    def _add_result(self, first: int, one: int, result: Result) -> None:
-        group = self.groups[first]
-        group.found[one] = result
+    def _add_result(self, group_id: int, request_id: int, result: Result) -> None:
+        group = self.groups[group_id]
+        group.found[request_id] = result
         if len(group.found) == len(group.request_ids):
-            self._forget(first)
+            self._remove_possibly_appended(group_id)
             if not group.proposal.reply.done:
-                group.proposal.reply.answer([group.found[each] for each in group.request_ids])
+                group.proposal.reply.answer(
+                    [group.found[request_id] for request_id in group.request_ids]
+                )
 
-    def lose_leaders(self, term: int) -> None:
-        """Mark the leaders up to `term` as lost, with all that was sent to them."""
-        self._lost_term = max(self._lost_term, term)
-        self._give_up_lost()
+    def expect_no_declines(self, term: int) -> None:
+        """Stop waiting for the leaders up to `term` to decline what was sent to them."""
+        self._no_declines_through = max(self._no_declines_through, term)
+        self._fail_undecided()
 
-    def _give_up_lost(self) -> None:
-        """Refuse proposals to lost leaders once an entry of a later term is applied.
+    def _fail_undecided(self) -> None:
+        """Fail the groups of earlier terms that can no longer return to the proposer.
 
-        Terms never fall in the log. A proposal to an earlier leader that is not there by now can
-        come only if that leader has passed it on to its successor.
+        Terms never fall in the log. Once an entry of a later term is applied, a missing entry can
+        come only if its leader has passed it on to the successor, so its outcome is unknown.
         """
         while self.groups:
-            first, group = next(iter(self.groups.items()))
-            may_be_declined = group.term > self._lost_term and not group.is_bound
+            group_id, group = next(iter(self.groups.items()))
+            may_be_declined = group.term > self._no_declines_through and not group.is_bound
             if may_be_declined or group.term >= self._applied_term:
                 break
-            self._forget(first)
+            self._remove_possibly_appended(group_id)
             if not group.proposal.reply.done:
                 unknown = TimeoutLeaderFailure()
                 if group.found:  # the others may have been truncated
                     group.proposal.reply.answer(
-                        [group.found.get(one, unknown) for one in group.request_ids]
+                        [group.found.get(request_id, unknown) for request_id in group.request_ids]
                     )
                 else:
                     group.proposal.reply.refuse(unknown)
 
-    def _forget(self, first: int) -> None:
+    def _remove_possibly_appended(self, group_id: int) -> None:
         """Remove a group that was applied, or whose outcome is unknown."""
-        self._last_settled = max(self._last_settled, self.groups[first].proposal.number)
-        self._remove(first)
+        self._newest_removed = max(self._newest_removed, self.groups[group_id].proposal.number)
+        self._remove(group_id)
 
-    def _remove(self, first: int) -> None:
-        for one in self.groups.pop(first).request_ids:
-            self._group_of.pop(one, None)
+    def _remove(self, group_id: int) -> None:
+        for request_id in self.groups.pop(group_id).request_ids:
+            self._group_of.pop(request_id, None)
 
     def _id_of(self, entry: Entry) -> int:
         """The request id by which the proposer knows an entry; 0 if no caller can wait for it."""

@@ -72,10 +72,11 @@ class ReadIndexes:
         """
         core, log, status = self._core, self._core.log, self._status
         if len(core.configuration.voters) > 1 and not status.reads_open:
-            return
+            return  # the usual cluster, in which they are never open
         is_changing = log.committed_change > log.applied
         if status.reads_open and not is_changing:
             return  # another role, or other voters, would have closed them
+        # In the next two cases they are closed already, by `give_up` or `voters_changed`.
         if core.role is not Role.LEADER or not core.configuration.is_alone(core.id):
             return
         if any(map(core.configuration.is_replica, core.configuration.learners)):

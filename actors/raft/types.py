@@ -20,6 +20,7 @@ from trioetcd.wire.pb import raftpb
 type NodeID = int
 
 NO_NODE: NodeID = 0  # no leader, no vote
+FORWARDED = 0  # instead of a proposal's index: a follower has sent the proposal to the leader
 
 
 class Role(IntEnum):
@@ -118,30 +119,42 @@ class Snapshot(NamedTuple):
 
 
 class MessageType(IntEnum):
-    """Kinds of message. Senders: L a leader, C a candidate, F any member that does not lead."""
+    """Kinds of message, and what the fields of `Message` mean in each.
 
-    # L: entries after (index, log_term), and the commit index; `context` may be NO_REPLY. `hint`
-    # stays 0: a follower of format version 2 would commit up to it by itself.
+    All kinds share the same few fields, so a field's name fits only some of them.
+    Senders: L a leader, C a candidate, F any member that does not lead.
+    """
+
+    # L: `entries` follow (`index`, `log_term`), and `commit` is the commit index.
+    #   context   NO_REPLY or 0
+    #   hint      stays 0: a follower of format version 2 would commit up to it by itself
     APPEND = 1
-    # F: durable through `index`, knows `commit`; or a rejection with a hint. `context` stays 0: a
-    # leader of format version 2 would expect this follower to commit entries by itself.
+    # F: the log is durable through `index`, and `commit` is the sender's commit index.
+    #   reject    the log lacks the entry at `index`, and may match at (`hint`, `log_term`)
+    #   context   stays 0: a leader of format version 2 would expect the sender to commit by itself
     APPEND_REPLY = 2
-    # L: keeps followers from campaigning; `context` is the newest round of reads, or 0; `hint` may
-    # be CHECKS_TERM
+    # L: keeps followers from campaigning. `commit` is no higher than the receiver has acknowledged.
+    #   context   the newest round of reads, or 0
+    #   hint      CHECKS_TERM or 0
+    #   index     to a replica, the leader's own commit index; otherwise 0
     HEARTBEAT = 3
-    # F: returns `context`, knows `commit`, has applied `index`. With `reject` it has no room for
-    # entries, but for a snapshot of fewer than `hint` bytes; etcd ignores
-    # both. `log_term` may be IDLE.
+    # F: returns the heartbeat's `context`. The other fields are unknown to etcd:
+    #   commit    the sender's commit index
+    #   index     its applied index
+    #   log_term  IDLE or 0
+    #   reject    it has no disk space for entries
+    #   hint      with `reject`: it has room for a snapshot of fewer bytes than this
     HEARTBEAT_REPLY = 4
-    SNAPSHOT = 5  # L: `snapshot` instead of entries that are compacted
-    VOTE = 6  # C: the log ends at (index, log_term); `context` may be TRANSFER
-    VOTE_REPLY = 7  # in all four kinds for votes, `commit` is committed, in term `hint`
+    SNAPSHOT = 5  # L: `snapshot` instead of compacted entries; `context` may be REPAIR or HEALING
+    # In the four kinds for votes, `commit` is the sender's commit index, and `hint` its term.
+    VOTE = 6  # C: the log ends at (`index`, `log_term`); `context` may be TRANSFER
+    VOTE_REPLY = 7
     PRE_VOTE = 8  # C: the same question for term + 1, which binds no member
     PRE_VOTE_REPLY = 9
     TIMEOUT_NOW = 10  # L: start an election at once (leadership transfer)
     PROPOSE = 11  # F: entries for the leader to append; `context` numbers the message; no term
-    READ_INDEX = 12  # F: asks for a read index; `context` is the read's token
-    READ_INDEX_REPLY = 13  # L: `index` is the answer to the read `context`
+    READ_INDEX = 12  # F: asks for a read index; `context` is the read's token; see LAST_INDEX
+    READ_INDEX_REPLY = 13  # L: `index` is the answer to the read `context`; see LAST_INDEX
     TRANSFER_LEADER = 14  # F: asks to transfer the leadership to member `context`; no term
     PROPOSE_REPLY = 15  # any: the PROPOSE `context` was not appended; `hint` is a DeclineReason
     # F: a PROPOSE that is appended in its `term` or never. A member that does not know this type
@@ -181,18 +194,20 @@ IDLE = 1
 
 @dataclass(slots=True)
 class Message:
-    """One message between two members. It must not be changed after it was handed over."""
+    """One message between two members. It must not be changed after it was handed over.
+
+    The meaning of the fields after `term` depends on the type; `MessageType` lists them.
+    """
 
     type: MessageType
     to: NodeID
     sender: NodeID = NO_NODE
     term: int = 0
     index: int = 0
-    log_term: int = 0  # term of the entry at `index`; in a rejection, of the entry at `hint`
+    log_term: int = 0
     commit: int = 0
     entries: Sequence[Entry] = ()
     reject: bool = False
-    # In a rejected APPEND_REPLY the last index that may match; for other types see MessageType.
     hint: int = 0
     context: int = 0
     snapshot: Snapshot | None = None

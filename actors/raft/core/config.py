@@ -57,7 +57,8 @@ class Config:
     min_kept_bytes: int = 64 * MIB
     max_kept_bytes: int = 256 * MIB
     catch_up_seconds: float = 30.0  # after the snapshot's arrival; etcd's value
-    # Whether a follower gets a snapshot instead of the whole log, or of a replica's addition.
+    # Whether this follower must not replay the entries that have added replicas, as etcd must not:
+    # it would reject them as too many learners. It gets a snapshot that includes them instead.
     skips_history: Callable[[NodeID], bool] = lambda peer: False
 
     def __post_init__(self) -> None:

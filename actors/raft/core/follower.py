@@ -1,14 +1,28 @@
-"""Follower: appends what the leader sends, and calls an election when the leader falls silent."""
+"""Follower: appends what the leader sends, and calls an election when the leader falls silent.
+
+It differs from etcd's follower in these ways:
+
+- It numbers the proposals that it forwards, so that a member that does not append them can decline
+  them. If the leader's heartbeats allow it, the proposals are also bound to the term.
+- Its reply to a heartbeat reports its progress and disk space, so that the leader can notice that
+  it is stuck itself, or send a snapshot instead of entries that do not fit.
+- If it is a read replica, it gets a read index by asking the voters that follow for their last log
+  indexes (`ReplicaReads`). `_tell_last_index` is their side of that exchange.
+- When the leader's process has exited, it asks for pre-votes before its timeout (`QuickElection`).
+- It abstains if a heartbeat shows that its log has lost acknowledged entries.
+"""
 
 import math
 from collections.abc import Sequence
 
 from trioetcd.actors.raft.core.context import RaftContext
 from trioetcd.actors.raft.core.errors import NoLeader, TransferRefused
+from trioetcd.actors.raft.core.forwarder import ANY_TERM
 from trioetcd.actors.raft.core.quick_election import QuickElection
 from trioetcd.actors.raft.core.replica_reads import ReplicaReads
 from trioetcd.actors.raft.types import (
     CHECKS_TERM,
+    FORWARDED,
     IDLE,
     LAST_INDEX,
     NO_NODE,
@@ -34,10 +48,10 @@ class Follower:
         self._heard = now  # time of the leader's last message; meaningful only while one is known
         self._timeout = raft.random_timeout()
         self.election_at = now + self._timeout
-        self._grace_given = False
-        self._told_to_campaign = False
-        self._is_log_checked = False  # by a heartbeat, which shows a loss of entries
-        self._leader_checks_term = False  # of proposals, as its heartbeats say
+        self._grace_given = False  # `wake` has put off this election once
+        self._told_to_campaign = False  # the leader is transferring the leadership to this member
+        self._is_log_checked = False  # a heartbeat has shown that no acknowledged entry is missing
+        self._leader_checks_term = False  # its heartbeats say that it understands PROPOSE_IN_TERM
         self.replica_reads = ReplicaReads(raft)
         self.quick_election = QuickElection(raft)
 
@@ -99,18 +113,19 @@ class Follower:
 
     def propose(self, datas: Sequence[bytes]) -> int:
         self._send_proposal([Entry(EntryType.NORMAL, 0, 0, data) for data in datas])
-        return 0
+        return FORWARDED
 
     def propose_conf_change(self, change: AnyConfChange) -> int:
         self._send_proposal([Entry(change.entry_type, 0, 0, change.marshal())])
-        return 0
+        return FORWARDED
 
     def read_index(self, token: int, now: float) -> None:
         if self._raft.configuration.is_replica(self._raft.id):
             self._known_leader()
             self.replica_reads.ask(token, now)
             return
-        # With the term the request is proof, too; see `LeaderReads.requested`.
+        # The term tells the leader that this member still follows it. If the two are a quorum, that
+        # saves a round of heartbeats.
         term = self._raft.term
         self._send_to_leader(Message(MessageType.READ_INDEX, NO_NODE, term=term, context=token))
 
@@ -122,7 +137,7 @@ class Follower:
 
     def _send_proposal(self, entries: list[Entry]) -> None:
         """Send entries to the leader with those that wait to be sent, or raise NoLeader."""
-        term = self._raft.term if self._leader_checks_term else 0
+        term = self._raft.term if self._leader_checks_term else ANY_TERM
         message = self._raft.forwarder.add(entries, self._known_leader(), term)
         if message is not None:
             self._raft.send(message)
@@ -164,14 +179,18 @@ class Follower:
                 self.quick_election.count(message, now)
             case MessageType.READ_INDEX_REPLY:
                 self.replica_reads.responded(message, now)
-                if message.hint != LAST_INDEX:
+                if message.hint != LAST_INDEX:  # the leader's read index, not a follower's last one
                     self._raft.answer_read(message.context, message.index)
             case MessageType.READ_INDEX if message.hint == LAST_INDEX:
+                # A replica asks. The last index of a log that has lost entries would be too low.
                 if self._is_log_checked:
                     self._tell_last_index(message)
             case MessageType.PROPOSE | MessageType.PROPOSE_IN_TERM if message.context:
+                # `context` numbers the message, so its sender understands a decline, and proposes
+                # the entries again itself. Every PROPOSE_IN_TERM is numbered.
                 self._raft.decline(message)
             case MessageType.PROPOSE | MessageType.READ_INDEX | MessageType.TRANSFER_LEADER:
+                # A proposal without a number, as etcd sends it, cannot be declined.
                 self._forward(message)
 
     def _note_leader(self, leader: NodeID, now: float) -> None:
@@ -203,7 +222,7 @@ class Follower:
         elif log.merge(message.index, message.log_term, message.entries):
             reply.index = message.index + len(message.entries)
             log.commit_to(min(message.commit, reply.index))
-            if message.context == NO_REPLY:
+            if message.context == NO_REPLY:  # the message only tells a commit index
                 return
         else:
             reply.index = message.index
@@ -228,6 +247,9 @@ class Follower:
         self._is_log_checked = True
         self._leader_checks_term = message.hint == CHECKS_TERM
         self._raft.log.commit_to(message.commit)
+        # The reply reuses fields against their names. `index` is the applied index, and `log_term`
+        # says whether this member waits for entries. `reject` means that it has no disk space for
+        # entries, and `hint` is then its room for a snapshot. `context` is the round of reads.
         self._raft.send(
             Message(
                 MessageType.HEARTBEAT_REPLY,

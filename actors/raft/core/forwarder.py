@@ -10,6 +10,8 @@ from trioetcd.actors.raft.types import (
     data_bytes,
 )
 
+ANY_TERM = 0  # instead of a term: the leader of any term may append the entries
+
 
 class ProposalForwarder:
     """Batches a follower's proposals: the newest PROPOSE message grows until it is sent."""
@@ -20,13 +22,14 @@ class ProposalForwarder:
         A message holds at most `max_bytes` of entries; the next entry begins another one.
         """
         self.token = token  # the number of the newest message
-        self.term = 0  # to which the newest message is bound, or 0
+        self.term = ANY_TERM  # to which the newest message is bound
         self._max_bytes = max_bytes
+        # The receiver of the newest message, or NO_NODE if that message accepts no more entries.
         self._leader = NO_NODE
         self._entries: list[Entry] = []
         self._bytes = 0
 
-    def add(self, entries: list[Entry], leader: NodeID, term: int = 0) -> Message | None:
+    def add(self, entries: list[Entry], leader: NodeID, term: int = ANY_TERM) -> Message | None:
         """Return a new message with `entries`, or None if they were added to the newest one.
 
         With a `term`, normal entries are bound to it: no leader of another term appends them. A
@@ -40,7 +43,7 @@ class ProposalForwarder:
             self._entries += entries
             self._bytes += size
             return None
-        self._leader, self.term = (leader, term) if is_normal else (NO_NODE, 0)
+        self._leader, self.term = (leader, term) if is_normal else (NO_NODE, ANY_TERM)
         self._entries, self._bytes = entries, size
         self.token += 1
         kind = MessageType.PROPOSE_IN_TERM if self.term else MessageType.PROPOSE

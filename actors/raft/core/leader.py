@@ -3,6 +3,16 @@
 Requests only change its state. `flush`, called by `Raft.ready`, then has `replication` send each
 follower what it lacks, so that many requests between two Readys travel as one message. All state of
 a leadership is dropped with this object.
+
+Apart from a message of a later term, these end a leadership:
+
+    no quorum has responded                    step down (`_check_quorum`)
+    another voter would make more progress     hand over (`StallDetector`)
+    a change has removed this member's vote    hand over once a quorum knows (`_maybe_step_down`)
+    no disk space, or a lost state machine     transfer, and hand over if that fails (`resign`)
+
+In a *transfer* this member stays the leader until its successor has the whole log and campaigns. To
+*hand over* is to step down at once, and to tell the successor to campaign with the log that it has.
 Source: Raft thesis §3.5, §3.6, §3.10, §6.2, §6.4; etcd-io/raft raft.go (stepLeader).
 """
 
@@ -70,11 +80,11 @@ class Leader:
         self._transfer_until = math.inf
         self._heartbeat_at = now + raft.config.heartbeat_interval
         self._check_quorum_at = now + raft.config.election_timeout
-        self._grace_given = False
+        self._grace_given = False  # `_check_quorum` has put off its check once
         self._deferred = DeferredProposals(raft.config.max_uncommitted_bytes)
-        self._losing_vote = False  # an unapplied change in the log removes this member's vote
-        # That change is applied, and a quorum must know of this commit index first.
-        self._vote_lost_at = 0
+        self._losing_vote = False  # a change in the log, applied or not, removes this member's vote
+        # Once that change is applied, the commit index at that time; until then 0.
+        self._vote_lost_index = 0
         # Entries of earlier terms are committed only by one of this term (thesis §3.6.2), so the
         # leader appends an empty entry at once. Reads need it, too (§6.4).
         raft.log.append_data(raft.term, [b""])
@@ -128,7 +138,7 @@ class Leader:
         self._check_quorum_at = now + config.election_timeout
         active = self.replication.take_recent_active()
         heard = raft.configuration.vote_result(active)
-        if config.check_quorum and heard is not Vote.WON and not self._vote_lost_at:
+        if config.check_quorum and heard is not Vote.WON and not self._vote_lost_index:
             raft.terms.become_follower(raft.term, NO_NODE, now)
         elif successor := self._stalls.successor(active):
             self._hand_over(now, successor)
@@ -244,7 +254,7 @@ class Leader:
         raft = self._raft
         self.replication.follow_configuration(active=True)
         self._losing_vote = not raft.configuration.is_voter(raft.id)
-        self._vote_lost_at = raft.log.committed if self._losing_vote else 0
+        self._vote_lost_index = raft.log.committed if self._losing_vote else 0
         self._maybe_commit()  # the new quorum may have reached a higher index
         if self.transferring_to and not raft.configuration.is_voter(self.transferring_to):
             self._end_transfer()
@@ -257,7 +267,7 @@ class Leader:
         appended after the change that removes this member. If it crashed before the others know of
         the change, it would have to vote for one of them, so its log must not be ahead of theirs.
         """
-        if self.replication.known_commit() >= self._vote_lost_at:
+        if self.replication.known_commit() >= self._vote_lost_index:
             self._hand_over(now)
 
     # Sending
@@ -288,7 +298,7 @@ class Leader:
                 self._append_replied(progress, message)
             else:
                 self._heartbeat_replied(progress, message, now)
-            if self._vote_lost_at:
+            if self._vote_lost_index:
                 self._maybe_step_down(now)
         elif kind is MessageType.READ_INDEX:
             self._reads.requested(message)
@@ -351,6 +361,8 @@ class Leader:
 
     def _heartbeat_replied(self, progress: Progress, message: Message, now: float) -> None:
         self.replication.heartbeat_replied(progress)
+        # The reply reuses fields: `reject` means no disk space for entries, `hint` is the room for
+        # a snapshot in bytes, and `context` is the round of reads that it confirms.
         progress.has_room, progress.applied = not message.reject, message.index
         progress.is_idle = message.log_term == IDLE
         if message.reject:
@@ -410,9 +422,10 @@ class StallDetector:
 
     def _cannot_apply(self, voters: Sequence[Progress]) -> bool:
         log = self._log
+        # A voter keeps up if it has applied what was committed at the previous check.
         due, self._earlier_commit = self._earlier_commit, log.committed
         checks = self._late_entry.count(log.applied if log.applied < log.committed else None)
-        # etcd does not report what it has applied.
+        # etcd does not report what it has applied, so what it has stored counts instead.
         other_keeps_up = any((voter.applied or voter.match) >= due for voter in voters)
         return checks >= STUCK_APPLY_TIMEOUTS and other_keeps_up
 
@@ -442,6 +455,7 @@ class _Repetitions:
         self._count = 0
 
     def count(self, work: object) -> int:
+        """Record a check. `work` identifies what is unfinished, and is None if nothing is."""
         self._count = self._count + 1 if work is not None and work == self._work else 0
         self._work = work
         return self._count

@@ -2,14 +2,15 @@
 
 It is a list that begins after `offset`:
 
-    compacted | offset+1 ... applied ... committed ... stable ... in progress ... last_index
+    compacted | offset+1 ... applied ... committed ... stable ... writing_through ... last_index
                              applied <= applying <= min(safe_commit, stable)
-                                                     stable <= in progress <= last_index
+                                                     stable <= writing_through <= last_index
 
-"In progress" is what was handed out to be written, `stable` what is known to be on disk. Several
-writes may be under way. When a new leader truncates entries that are still being written, each of
-those writes is changed to vouch only for what came before the cut. So a late answer that names an
-index can never be taken for the entry that has replaced it (the ABA problem).
+`writing_through` is the last index that was handed out to be written, and `stable` the last one
+that is known to be on disk. Several writes may be under way. When a new leader truncates entries
+that are still being written, each of those writes is changed to vouch only for what came before the
+cut. So a late answer that names an index can never be taken for the entry that has replaced it (the
+ABA problem).
 Source: Raft thesis §3.5, §3.6; etcd-io/raft log.go, log_unstable.go, doc.go (asynchronous writes).
 """
 
@@ -49,7 +50,7 @@ class Log:
         self.applied = start.index
         self._writing: deque[_Write] = deque()
         self.extend(list(entries))
-        self.stable = self.in_progress = self.last_index
+        self.stable = self.writing_through = self.last_index
 
     def _reset(self, start: SnapshotMetadata) -> None:
         self.offset = start.index  # the last compacted index
@@ -62,9 +63,9 @@ class Log:
         # The commit index that may be acted on and sent to others; see `_follow_changes`.
         self.safe_commit = start.index
         self.committed_change = 0  # index of the last change of configuration that is committed
-        self._stable_commit = start.index
+        self._stable_commit = start.index  # the commit index that is on disk
         self.stable = start.index
-        self.in_progress = start.index  # the last index that was handed out to be written
+        self.writing_through = start.index  # the last index that was handed out to be written
         self.applying = start.index  # the last index that was handed out to be applied
 
     # Contents
@@ -193,7 +194,7 @@ class Log:
         del self._bytes[keep + 1 :]
         del self._conf_changes[bisect_left(self._conf_changes, index) :]
         self.stable = min(self.stable, index - 1)
-        self.in_progress = min(self.in_progress, index - 1)
+        self.writing_through = min(self.writing_through, index - 1)
         for write in self._writing:
             write.last = min(write.last, index - 1)
 
@@ -206,9 +207,9 @@ class Log:
 
     def begin_write(self, receipt: int) -> list[Entry]:
         """Return the entries that no write has yet; `end_writes(receipt)` makes them stable."""
-        entries = self._entries[self.in_progress - self.offset :]
-        self.in_progress = self.last_index
-        self._writing.append(_Write(receipt, self.in_progress, self.committed))
+        entries = self._entries[self.writing_through - self.offset :]
+        self.writing_through = self.last_index
+        self._writing.append(_Write(receipt, self.writing_through, self.committed))
         return entries
 
     def end_writes(self, receipt: int) -> None:

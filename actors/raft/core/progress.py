@@ -88,15 +88,16 @@ class Progress:
         self.applied = 0  # the applied index in its last response to a heartbeat
         # The highest commit index that it was sent, unless that message was lost
         self.sent_commit = 0
-        self.makes_quorum = False  # together with the leader
+        self.makes_quorum = False  # this follower and the leader are a quorum by themselves
         self.pending_snapshot = 0  # SNAPSHOT: the least index that the snapshot includes
         # The log after `kept_from` is kept for the follower while it receives a snapshot, and for a
-        # while after.
+        # while after. `kept_until` is IN_TRANSIT during the transfer, and then a time or NOT_KEPT.
         self.kept_from = 0
         self.kept_until = NOT_KEPT
         self.recent_active = recent_active  # has responded since the last quorum check
         self.paused = False  # PROBE: wait for an answer, at the latest one to a heartbeat
-        self.probed_next = 0  # PROBE: `next` at the last probe that is not repeated whole
+        # PROBE: `next` at the last large probe. While `next` is the same, probes have no entries.
+        self.probed_next = 0
         self.needs_append = False  # send an APPEND even if it is empty: one may have been lost
         self.has_room = True  # on its disk, by its last answer to a heartbeat
         self.is_idle = False  # by that answer, it would accept entries, and has none to store

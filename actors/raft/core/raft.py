@@ -79,9 +79,12 @@ class Raft:
         self._outbox: list[Message] = []
         self.writes = LogWrites(hard_state)
         self._snapshot: Snapshot | None = None  # a leader's snapshot that must be written
-        self.has_state = True  # see `lose_state`
-        self.has_room, self.snapshot_room = True, 0  # see `set_room`
-        self._offered: Snapshot | None = None  # for a repair; waits until its entry is written
+        self.has_state = True  # False while the state machine's database is damaged
+        self.has_room = True  # on disk, for entries
+        self.snapshot_room = 0  # bytes that a snapshot may take while there is no room for entries
+        # A snapshot that repairs the state machine, and waits until the log has its last entry on
+        # disk.
+        self._offered: Snapshot | None = None
         self._read_states: list[ReadState] = []
         # Random, so that tokens from before a restart match nothing.
         self._last_token = rng.getrandbits(62)
@@ -141,9 +144,9 @@ class Raft:
     def propose(self, datas: Sequence[bytes], now: float) -> int:
         """Append `datas`, in order and without gaps, and return the index of the first.
 
-        A follower sends them to the leader instead and returns 0. They may get lost. If the leader
-        does not append them, a PROPOSE_REPLY names the value that `forwarder.token` has after this
-        call.
+        A follower sends them to the leader instead and returns FORWARDED. They may get lost. If the
+        leader does not append them, a PROPOSE_REPLY names the value that `forwarder.token` has
+        after this call.
 
         Raises:
             NoLeader, ProposalDropped, TooManyUncommitted: nothing was appended.
@@ -258,6 +261,7 @@ class Raft:
     @property
     def needs_state(self) -> bool:
         """Whether the state machine is lost, and no snapshot is about to replace it."""
+        # A log that begins after the applied index waits for its snapshot to be installed.
         is_coming = self._offered is not None or self.log.applied < self.log.offset
         return not (self.has_state or is_coming or self.abstainer)
 
@@ -283,7 +287,7 @@ class Raft:
         if log.term(index) != term:
             self.restore_snapshot(snapshot)  # ignores it if it is older than the log's beginning
         elif index > log.stable:
-            return
+            return  # `persisted` tries again
         else:
             log.apply_from(index)
             self._snapshot = snapshot

@@ -140,7 +140,7 @@ class LogWrites:
         voted = term != last_term or vote != last_vote
         # A new commit index alone waits for the next write, unless a change of configuration
         # depends on it.
-        has_entries = log.in_progress < log.last_index
+        has_entries = log.writing_through < log.last_index
         if voted or has_entries or snapshot or log.committed_change > last_commit:
             hard_state = None
             if voted or log.committed != last_commit:
@@ -148,7 +148,8 @@ class LogWrites:
             self._last_receipt += 1
             entries = log.begin_write(self._last_receipt)
             write = Write(self._last_receipt, snapshot, entries, hard_state)
-        return write, self._hold() if self._unwritten else []
+        free = self._hold() if self._unwritten else []
+        return write, free
 
     def _hold(self) -> list[Message]:
         """Hold the new messages for the newest write, or return them if all writes are durable."""

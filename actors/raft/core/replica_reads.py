@@ -26,12 +26,13 @@ MAX_REQUESTS = 64  # that are open; the oldest one leaves its readers to the lat
 @dataclass(slots=True)
 class _Request:
     token: int
-    configuration: Configuration
-    index: int  # the highest so far
+    configuration: Configuration  # when it was sent; the quorum is counted in this one
+    index: int  # the highest last index that was reported, and at least the commit index here
     sent_at: float
     is_race: bool
     overdue_at: float = math.inf  # infinite once the leader has this request or a later one
-    responded: dict[NodeID, int] = field(default_factory=dict)  # 1 for each, see `agreed_index`
+    # 1 for each follower that has responded, so that `agreed_index` is 1 once they are a quorum.
+    responded: dict[NodeID, int] = field(default_factory=dict)
 
     @property
     def has_quorum(self) -> bool:
@@ -44,7 +45,8 @@ class ReplicaReads:
     def __init__(self, raft: RaftContext) -> None:
         self._raft = raft
         self._requests: deque[_Request] = deque(maxlen=MAX_REQUESTS)  # oldest first
-        self._round_trip: float | None = None  # the shortest since the followers have won a race
+        # The followers' shortest round trip since they have won a race. None while requests race.
+        self._round_trip: float | None = None
 
     @property
     def deadline(self) -> float:
@@ -56,7 +58,7 @@ class ReplicaReads:
         raft = self._raft
         followers = sorted(raft.configuration.voters - {raft.leader})
         if 2 * len(followers) <= len(raft.configuration.voters):
-            followers, self._round_trip = [], None
+            followers, self._round_trip = [], None  # they are no quorum: only the leader is asked
         for follower in followers:
             raft.send(
                 Message(
@@ -95,7 +97,7 @@ class ReplicaReads:
             self._close_through(request)
             if request.configuration is raft.configuration:
                 raft.answer_read(request.token, request.index)
-            else:
+            else:  # the voters have changed, so the old quorum may have missed committed entries
                 self._ask_leader(request.token)
 
     def wake(self, now: float) -> None:

@@ -39,7 +39,7 @@ class Replication:
     def __init__(self, raft: RaftContext) -> None:
         self._raft = raft
         self.progress: dict[NodeID, Progress] = {}
-        self.peers: list[tuple[NodeID, Progress]] = []  # the other members: these two lists
+        self.peers: list[tuple[NodeID, Progress]] = []  # `followers`, then `_replicas`
         self.followers: list[tuple[NodeID, Progress]] = []  # voters and ordinary learners, by id
         self._replicas: list[tuple[NodeID, Progress]] = []  # nothing waits or is kept for them
         self.follow_configuration(active=False)
@@ -47,7 +47,8 @@ class Replication:
     def follow_configuration(self, *, active: bool) -> None:
         """Add and remove progresses to match the configuration.
 
-        New members are probed from the log's end.
+        New members are probed from the log's end. With `active` they count as having responded, so
+        that the next quorum check does not fail before they have had time to.
         """
         raft, config = self._raft, self._raft.config
         before, self.progress = self.progress, {}
@@ -68,6 +69,7 @@ class Replication:
             progress.inflights.max_bytes = (
                 config.max_replica_inflight_bytes if is_replica(peer) else config.max_inflight_bytes
             )
+            # If only these two have reached index 1, a quorum has reached it only if they are one.
             progress.makes_quorum = raft.configuration.agreed_index({raft.id: 1, peer: 1}) == 1
         # The usual cluster: three members, of which any two are a quorum.
         self._is_of_three = len(raft.configuration.voters) == len(self.followers) + 1 == 3 and (
@@ -131,6 +133,9 @@ class Replication:
     def _send_append(self, peer: NodeID, progress: Progress, last_index: int) -> bool:
         """Send one APPEND; returns False if the follower may be sent no more.
 
+        A snapshot is sent instead if the entries are compacted. A follower that `skips_history`
+        cannot apply the addition of a replica, so it also gets a snapshot instead of the log's
+        beginning, and instead of such an addition that is applied here.
         Source: etcd-io/raft `maybeSendAppend`.
         """
         raft, log, config = self._raft, self._raft.log, self._raft.config
@@ -147,6 +152,7 @@ class Replication:
             if not (progress.needs_append or progress.sent_commit < min(commit, before)):
                 return False
         elif progress.next <= last_index and progress.next != progress.probed_next:
+            # There are entries to send, and they are no repetition of a large probe.
             limits = config.max_message_bytes, config.max_message_entries
             entries = log.slice(progress.next, last_index, *limits)
             size_bytes = log.size_bytes(before, before + len(entries))
@@ -195,6 +201,7 @@ class Replication:
     def offer_snapshot(self, peer: NodeID, max_bytes: int, now: float) -> None:
         """Send a snapshot to a follower without room for entries, if it has room for that."""
         raft, progress = self._raft, self.progress[peer]
+        # `kept_until` is in the future while a snapshot is on its way, and for a while after.
         is_due = now >= progress.kept_until and progress.match < raft.log.applied
         if is_due and raft.config.snapshot_bytes() < max_bytes:
             self._send_snapshot(peer, progress)
@@ -297,7 +304,11 @@ class Replication:
         return index
 
     def replicated(self, index: int) -> int:
-        """How much of the log up to `index` no follower lacks, except those too far behind."""
+        """How much of the log up to `index` no follower lacks, except those too far behind.
+
+        A follower is too far behind if a snapshot would be smaller than the entries that it lacks.
+        Up to `min_kept_bytes` are kept in any case, and never more than `max_kept_bytes`.
+        """
         log, config = self._raft.log, self._raft.config
         for _, progress in self.followers:
             held = max(progress.kept_from, progress.match)

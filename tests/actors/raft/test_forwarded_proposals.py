@@ -58,7 +58,7 @@ async def test_what_a_lost_leader_was_sent_is_given_up_when_its_successor_is_hea
     assert not lost.done
     proposals.answer([empty(3)], [(0, b"")])
     assert not lost.done  # that leader may have declined it
-    proposals.lose_leaders(2)
+    proposals.expect_no_declines(2)
     assert await refusal(lost) is TimeoutLeaderFailure
     assert not later.done
 
@@ -66,7 +66,7 @@ async def test_what_a_lost_leader_was_sent_is_given_up_when_its_successor_is_hea
 async def test_a_leader_that_is_lost_may_have_appended_it():
     proposals = ForwardedProposals(request_id)
     kept, lost = sent(proposals, 1), sent(proposals, 2)
-    proposals.lose_leaders(2)
+    proposals.expect_no_declines(2)
     proposals.answer([put(1)], [(1, b"")])
     assert await kept.wait() == [(1, b"")]
     assert not lost.done
@@ -78,7 +78,7 @@ async def test_known_results_of_an_interrupted_group_are_reported():
     proposals = ForwardedProposals(request_id)
     reply = sent(proposals, 1, 2)
     proposals.answer([put(1), empty(3)], [(1, b"a"), (0, b"")])
-    proposals.lose_leaders(2)
+    proposals.expect_no_declines(2)
     first, second = await reply.wait()
     assert first == (1, b"a")
     assert isinstance(second, TimeoutLeaderFailure)
@@ -89,11 +89,11 @@ async def test_what_was_declined_is_taken_back_once():
     before = sent(proposals, 1, token=7)
     together = [sent(proposals, 2, 3, token=8, now=5.0), sent(proposals, 4, token=8, now=6.0)]
     sent(proposals, 5, token=9)
-    returned = proposals.withdraw(8)
+    returned = proposals.take_declined(8)
     assert [one.reply for one in returned] == together
     assert [one.since for one in returned] == [5.0, 6.0]
     assert returned[0].entries == [put(2).data, put(3).data]
-    assert proposals.withdraw(8) == []
+    assert proposals.take_declined(8) == []
     proposals.answer([put(1), put(2)], [(1, b""), (2, b"")])
     assert before.done
     assert not together[0].done

@@ -128,7 +128,7 @@ def test_each_entry_is_written_once_unless_it_is_replaced():
     log = log_of("")
     log.append_data(1, [b"a", b"b"])
     assert [e.index for e in log.begin_write(1)] == [1, 2]
-    assert log.in_progress == log.last_index
+    assert log.writing_through == log.last_index
     log.append_data(1, [b"c"])
     assert [e.index for e in log.begin_write(2)] == [3]
     log.merge(1, 1, entries("2", 2))

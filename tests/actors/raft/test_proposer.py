@@ -28,7 +28,7 @@ PROMOTION = ConfChange(ConfChangeType.ADD_NODE, 3, id=9)
 class Tracker:
     """Stands in for `ForwardedProposals`, and records what was forwarded."""
 
-    groups, last_kept = (), 0  # it holds no newer proposal back
+    groups, newest_possibly_appended = (), 0  # it holds no newer proposal back
 
     def __init__(self) -> None:
         self.sent: dict[int, list[Proposal]] = {}  # by message
@@ -41,10 +41,10 @@ class Tracker:
     def expect(self, token: int, proposal: Proposal, term: int, now: float, is_bound: bool) -> None:
         self.sent.setdefault(token, []).append(proposal)
 
-    def withdraw(self, token: int) -> list[Proposal]:
+    def take_declined(self, token: int) -> list[Proposal]:
         return self.sent.pop(token, [])
 
-    def lose_leaders(self, term: int) -> None:
+    def expect_no_declines(self, term: int) -> None:
         self.given_up = term
 
 

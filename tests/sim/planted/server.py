@@ -106,7 +106,9 @@ RAFT = [
         ReorderedWrite,
         [
             Edit(PROPOSER, "newest.term < term and newest.sent_at > expired", "False"),
-            Edit(PROPOSER, "max(self._last_appended, self.forwarded.last_kept)", "0"),
+            Edit(
+                PROPOSER, "max(self._last_appended, self.forwarded.newest_possibly_appended)", "0"
+            ),
         ],
         _focus("deposed-leader,move-leader", "pipelines"),
     ),
