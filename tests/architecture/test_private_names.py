@@ -22,6 +22,7 @@ from trioetcd.wire.tls import records
 
 ADAPTERS = {
     "asyncio": "trioetcd/process/asyncio_internals.py",
+    "threading": "trioetcd/process/program_end.py",
     "trio": "trioetcd/process/trio_internals.py",
     "trio-asyncio": "trioetcd/process/trio_asyncio_adapter.py",
     "h2": "wire/http2/h2_adapter.py",

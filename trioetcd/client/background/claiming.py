@@ -15,16 +15,25 @@ class Stopped(Exception):
     """The work was stopped, or its client closed, while it waited for a claim."""
 
 
+class Paused(Exception):
+    """The work has paused while it waited for a claim."""
+
+
 async def next_claim[T](
     work: Work, stack: AsyncExitStack, new_block: Callable[[], AbstractAsyncContextManager[T]]
 ) -> T:
     """Enter a block through any failure, and leave it on the `stack`.  Raises Stopped."""
     reported: set[type] = set()
     while not work.is_stopping and not work.lifetime.is_closed:
+        if work.is_paused:
+            await work.wait_while_paused()
+            continue
         try:
             return await stack.enter_async_context(new_block())
         except Stopped:
             break
+        except Paused:
+            continue
         except Exception as error:
             if type(error) not in reported and not work.lifetime.is_closed:
                 reported.add(type(error))

@@ -7,6 +7,9 @@ However a client closes, its work ends in this order:
 3. The remaining functions are cut off, and logged by name.
 4. Each claim is released once its function has ended, and never before.
 5. The client ends its lasting blocks (`lasting.py`), and closes its connections.
+
+A program may also end without closing its client.  `process/program_end.py` explains why the work
+then pauses its claims until these steps begin.
 """
 
 from collections.abc import Awaitable, Callable, Collection, Iterator
@@ -23,12 +26,14 @@ from trioetcd.client.errors import log
 from trioetcd.client.transport.lifetime import Lifetime
 from trioetcd.client.transport.nursery import IsolatingNursery
 from trioetcd.client.transport.tracing import is_background
+from trioetcd.process import program_end
 from trioetcd.wire.support.tasks import background_tasks
 
 DEFAULT_GRACE = 5  # seconds; Docker kills a process 10 s after SIGTERM
 PROMPT_SECONDS = 0.1  # for a function that was cut off to end, before the work prepares for an exit
 UNWIND_SECONDS = 0.5  # for a function that was cut off to end, before it counts as overrunning
 SETTLE_SECONDS = 5.0  # to record results after the grace period; otherwise the claims expire
+PAUSE_POLL_SECONDS = 0.2  # between looks at whether a pause is over; a shorter one is not logged
 
 
 class CutOff(Exception):
@@ -39,7 +44,8 @@ class Work:
     """One job, worker or callback.  Only `stop` may be called outside Trio's thread.
 
     A recipe supplies the main function, which claims runs or items until `stopping` is set, and
-    passes each of them to `call`.
+    passes each of them to `call`.  While `is_paused`, it claims nothing, and gives back a claim
+    whose function has not begun.
     """
 
     def __init__(
@@ -65,8 +71,31 @@ class Work:
         self._waits: dict[trio.CancelScope, None] = {}  # ordered, so that simulations repeat
         self._calls: dict[trio.CancelScope, str] = {}  # with their names for the log
         self._call_ended = trio.lowlevel.ParkingLot()
+        self._has_logged_pause = False
 
     # -- For the main function
+
+    @property
+    def is_paused(self) -> bool:
+        """Whether the program is ending, and the work has not been stopped yet."""
+        return not self.is_stopping and program_end.is_ending()
+
+    async def wait_while_paused(self) -> None:
+        """Return once the work may claim again, or has been stopped."""
+        while self.is_paused:
+            with self.until_stopped():
+                await trio.sleep(PAUSE_POLL_SECONDS)
+            if self.is_paused and not self._has_logged_pause:
+                self._has_logged_pause = True
+                log.warning(
+                    "%s takes no new work, because the main thread has ended, and Python is "
+                    "waiting for thread pools or exit handlers.  If the program is meant to go "
+                    "on, keep its main thread alive",
+                    self.name,
+                )
+        if self._has_logged_pause and not self.is_stopping:
+            self._has_logged_pause = False
+            log.warning("%s takes work again, because a thread of the program goes on", self.name)
 
     @contextmanager
     def until_stopped(self) -> Iterator[trio.CancelScope]:
@@ -80,11 +109,14 @@ class Work:
             finally:
                 del self._waits[scope]
 
-    async def call(self, argument: object, label: str = "", time_limit: float = inf) -> None:
+    async def call(
+        self, argument: object, label: str = "", time_limit: float = inf, *, has_claim: bool = True
+    ) -> None:
         """Call the program's function.  Even when cancelled, this waits for the function's end.
 
         Raises:
-            CutOff: a shutdown has interrupted the function.  This has been logged.
+            CutOff: a shutdown has interrupted the function, or the function has a claim and Python
+                has refused it a pool, which stops the work.  This has been logged.
             TimeoutError: the function has taken more than `time_limit` seconds.
             Exception: the function has failed.
         """
@@ -99,6 +131,9 @@ class Work:
                     return await self._call_within(time_limit, argument, name)
         except Exception as error:
             if not self.is_cut_off and not isinstance(error, CutOff):
+                if has_claim and (refusal := program_end.pool_refusal(error)):
+                    self._stop_for_refusal(name, refusal)
+                    raise CutOff(f"the worker's main thread had ended: {refusal}") from error
                 raise
             cause = error  # the function may have failed only because of the shutdown
         finally:
@@ -120,6 +155,15 @@ class Work:
                 await self.caller.call(argument)
         if limit.cancel_called:
             raise TimeoutError(f"the job has exceeded its time limit of {seconds:g} s")
+
+    def _stop_for_refusal(self, name: str, refusal: str) -> None:
+        self._stop_claiming()
+        log.error(
+            "%s has stopped, because Python refuses thread and process pools once the main thread "
+            "has ended (%s).  This does not count as a failure of the job.  If the program is "
+            "meant to go on, keep its main thread alive",
+            *(name, refusal),
+        )
 
     # -- For the client
 
@@ -234,7 +278,8 @@ class BackgroundJob:
     def is_running(self) -> bool:
         """Whether it accepts work in this process.
 
-        It is false after `stop`, once the client begins to close, and in a forked child.
+        It is false after `stop`, once the client begins to close, and in a forked child.  It stays
+        true while the work pauses at the end of the main thread, since it may resume.
         """
         return not self._work.is_stopping and not self._work.lifetime.has_ended
 

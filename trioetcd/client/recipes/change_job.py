@@ -37,7 +37,7 @@ async def _call_for_each(
             return
         try:
             with client._endpoints.tracer.outside_spans():
-                await work.call(change)
+                await work.call(change, has_claim=False)
         except CutOff:
             return
         except Exception:

@@ -78,7 +78,7 @@ class _Candidate:
         async with AsyncExitStack() as stack:
             hold = await next_claim(work, stack, self._terms._term)
             self._is_leading = True
-            if not work.is_stopping:
+            if not work.is_stopping and not work.is_paused:
                 # A leader's function has no end of its own, so it has to learn of the stop.
                 reporting = trio.CancelScope()
                 stack.callback(reporting.cancel)

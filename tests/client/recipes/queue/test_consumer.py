@@ -386,6 +386,18 @@ def test_no_job_starts_after_a_stop_or_under_a_lost_lease(step, event):
     assert not any(kv.lease_id for kv in run.store.keys)
 
 
+@pytest.mark.parametrize("step", ["LEASING", "LOOKING", "FETCHING", "CLAIMING"])
+def test_a_paused_worker_holds_nothing_and_spends_no_attempt(step):
+    run = Run(WORKER, 0, DELAYED).until(step)
+    run.consumer.is_paused = True
+    run.until("BUSY")
+    assert not run.consumer.running
+    assert not any(kv.lease_id for kv in run.store.keys)
+    run.consumer.is_paused = False
+    [claim] = run.until("Start").action.values
+    assert claim.attempt.number == 2  # the delayed item has had one
+
+
 def test_take_claims_nothing_after_a_stop_or_without_its_lease():
     Run(TAKE, 0, DELAYED).until("LEASING").tell("stop").expect("DONE")
     Run(TAKE, 0, DELAYED).until("FETCHING").tell("lose_lease").expect("LOOKING LEASING")

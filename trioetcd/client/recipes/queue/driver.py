@@ -1,12 +1,12 @@
 """Does the I/O that a `Consumer` asks for.  It decides nothing about the queue."""
 
-from collections.abc import Callable
 from contextlib import suppress
 from functools import partial
 from math import inf
 
 import trio
 
+from trioetcd.client.background.work import Work
 from trioetcd.client.base import BaseClient
 from trioetcd.client.errors import log
 from trioetcd.client.lease import Lease
@@ -28,13 +28,11 @@ from trioetcd.wire.errors import EtcdError
 class Driver:
     """Runs one consumer.  One task at a time may call `run`, and any task may report events."""
 
-    def __init__(
-        self, client: BaseClient, consumer: Consumer, is_stopping: Callable[[], bool] = bool
-    ) -> None:
+    def __init__(self, client: BaseClient, consumer: Consumer, work: Work | None = None) -> None:
         self.consumer = consumer
         self.reply: Reply = None  # for the next step
         self._client = client
-        self._is_stopping = is_stopping
+        self._work = work  # of a worker
         self._lease: Lease | None = None
         self._action: Action | None = None
         self._scope = trio.CancelScope()  # of that action
@@ -72,8 +70,10 @@ class Driver:
         """Report what the clock or another thread has changed before any task has noticed it."""
         if self._lease is not None and self._lease.is_lost:
             self.consumer.lose_lease()
-        if self._is_stopping():
-            self.consumer.stop()
+        if self._work is not None:
+            self.consumer.is_paused = self._work.is_paused
+            if self._work.is_stopping:
+                self.consumer.stop()
 
     async def _perform(self, action: Action) -> Reply:
         client, keys, memory = self._client, self.consumer.keys, self.consumer.memory
@@ -84,6 +84,8 @@ class Driver:
                 return await QueueSearch(client, keys, memory).heads(
                     view, needed, can_wait=can_wait
                 )
+            case actions.Sleep() if self._work is not None and self.consumer.is_paused:
+                await self._work.wait_while_paused()
             case actions.Sleep():
                 await trio.sleep_forever()
             case actions.WatchQueue():

@@ -13,6 +13,7 @@ from trioetcd.client.recipes.queue.protocol.actions import Deliver, Start
 from trioetcd.client.recipes.queue.protocol.claims import Job
 from trioetcd.client.recipes.queue.protocol.consumer import Consumer, Ending
 from trioetcd.client.recipes.queue.protocol.keys import claim_key
+from trioetcd.process.program_end import pool_refusal
 from trioetcd.wire.errors import EtcdError
 
 
@@ -63,7 +64,10 @@ async def _running(driver: Driver, locks: Locks, start: Start, lease: Lease) -> 
         driver.end_job(claim, Ending.CUT_OFF)
         raise
     except BaseException as error:
-        driver.end_job(claim, Ending.FAILED, error)
+        if pool_refusal(error):
+            driver.end_job(claim, Ending.CUT_OFF)
+        else:
+            driver.end_job(claim, Ending.FAILED, error)
         raise
     driver.end_job(claim, Ending.SUCCEEDED)
     await driver.run()

@@ -46,7 +46,7 @@ class JobRunner:
     ) -> None:
         self._client = client
         self._consumer = consumer
-        self._driver = Driver(client, consumer, lambda: work.is_stopping)
+        self._driver = Driver(client, consumer, work)
         self._work = work
         self._ttl = ttl
         self._time_limit = time_limit

@@ -8,7 +8,7 @@ from math import inf
 from typing import TYPE_CHECKING
 
 from trioetcd.client.background.caller import JobFunction
-from trioetcd.client.background.claiming import Stopped, next_claim
+from trioetcd.client.background.claiming import Paused, Stopped, next_claim
 from trioetcd.client.background.work import BackgroundJob, BackgroundJobs, CutOff, Work
 from trioetcd.client.errors import log
 from trioetcd.client.recipes.causes import log_failure
@@ -58,8 +58,10 @@ async def _run_all(schedule: Schedule, time_limit: float, work: Work) -> None:
 
 @contextmanager
 def _waiting(work: Work) -> Iterator[None]:
-    """Let a stop end the wait for a period.  A claim under way completes, and is given back."""
+    """Let a stop or pause prevent a claim.  A claim under way completes, and is given back."""
     with work.until_stopped():
         yield
     if work.is_stopping:
         raise Stopped
+    if work.is_paused:
+        raise Paused

@@ -98,7 +98,7 @@ class State(Enum):
     CHECKING = auto()  # a view that shows whether other consumers have filled the quota
     REMOVING = auto()  # the removal of an item for `get`
     LEAVING = auto()  # the outcomes, and the removal of the ticket
-    BUSY = auto()  # the end of a job
+    BUSY = auto()  # the end of a job, or of a pause
     TIDYING = auto()  # the removal of an unused queue's reserve and line
     DONE = auto()  # none, for good
 
@@ -161,6 +161,7 @@ class Consumer:
         self.lease_id = 0  # under which it claims; 0 if it has none that is alive
         self.running: dict[Claim, float] = {}  # with the times at which the jobs have started
         self.notices: list[Notice] = []  # the driver empties the list
+        self.is_paused = False  # it claims nothing, as if it had no free slot; set by the driver
         self._kind = kind
         self._policy = policy
         self._slots = 1 if policy.is_serial else slots  # 0 once the consumer is stopping
@@ -323,7 +324,7 @@ class Consumer:
         """How many items to claim now."""
         # An ordered queue claims one at a time, or the jobs' threads would start in any order.
         is_single = self._policy.is_ordered or self._thrift is not Thrift.NONE
-        free = self._slots - len(self.running) - self._outbox.failed_jobs
+        free = 0 if self.is_paused else self._slots - len(self.running) - self._outbox.failed_jobs
         return min(max(free, 0), 1 if is_single else CLAIM_BATCH)
 
     # -- From a view to a choice
@@ -361,7 +362,7 @@ class Consumer:
 
     def _is_outdated(self) -> bool:
         """Whether an event since the view was requested forbids claiming from it."""
-        if self.is_stopping or (self._kind is Kind.WORKER and not self.lease_id):
+        if self.is_stopping or self.is_paused or (self._kind is Kind.WORKER and not self.lease_id):
             return True
         if self._thrift is not Thrift.NONE:
             return bool(self._outbox)
@@ -460,7 +461,7 @@ class Consumer:
 
     def _on_claimed(self, done: Txn) -> Action:
         values, listings = self._request.results(done)
-        may_start = self.lease_id and not self.is_stopping
+        may_start = self.lease_id and not self.is_stopping and not self.is_paused
         self._outbox.on_applied()
         self._on_taken()
         if listings:
