@@ -575,21 +575,8 @@ def test_an_item_that_is_too_large_to_move_is_claimed_where_it_is():
     )
 
 
-def test_get_does_without_cleaning_up_if_that_is_refused():
-    run = Run(GET, 1, RESERVE).until("REMOVING").expect("LOOKING REMOVING", after=DENIED)
-    assert run.expect("LOOKING REMOVING Deliver", after=DENIED).values(KEYS.reserve)
-
-
-@pytest.mark.parametrize(("refusal", "deletions"), [(DENIED, 0), (FULL, 1)])
-def test_a_consumer_waits_without_a_ticket_that_was_refused_and_asks_again_later(
-    refusal, deletions
-):
-    run = Run(GET, 0).expect("LOOKING")
-    reads = len(run.action.then)
-    assert (
-        len(run.expect("JOINING LOOKING").expect("LOOKING", refusal).action.then)
-        == reads + deletions
-    )
+def test_a_consumer_waits_without_a_ticket_that_was_refused_and_asks_again_later():
+    run = Run(GET, 0).expect("LOOKING JOINING LOOKING").expect("LOOKING", after=FULL)
     assert not run.expect("WAITING").values(KEYS.tickets)
     assert run.until("WAITING").values(KEYS.tickets)
 
@@ -616,8 +603,9 @@ def test_a_refusal_is_reported_when_there_is_nothing_smaller_to_ask_for():
     Run(GET, 0).until("WAITING").fails_with(DENIED)
     Run(WORKER, 0).until("LEASING").fails_with(errors.NoSpace())
     Run(TAKE, 1).until("CLAIMING").expect("LOOKING CLAIMING", after=DENIED).fails_with(DENIED)
+    Run(GET, 1).until("REMOVING").expect("LOOKING REMOVING", after=DENIED).fails_with(DENIED)
     run = Run(WORKER, 1).until("BUSY").end().expect("LOOKING")
-    for _ in range(3):
+    for _ in range(2):
         run.expect("WRITING", after=DENIED)
     run.fails_with(DENIED)
     assert not run.expect("WRITING LOOKING").values(FIRST)

@@ -1,11 +1,13 @@
 """Queues with a full quota, a full database, or a role that lacks some prefixes."""
 
 from contextlib import asynccontextmanager, suppress
+from functools import partial
 
 import pytest
 import trio
 
 from tests.client.recipes.queue.conftest import both_kinds, crash, drain, fail, finish, go_key
+from tests.polling import until
 from trioetcd import LeaseLost, NodeSettings, open_client, open_node
 from trioetcd.errors import NoSpace, PermissionDenied, QuotaExceeded
 from trioetcd.wire.support.tasks import background_tasks
@@ -126,60 +128,116 @@ async def test_an_attempt_that_ends_in_a_full_database_still_counts(autojump_clo
             assert (await finish(other.queue("jobs"))).attempt == 2
 
 
-ROLES = {
-    "producer": {"jobs/": "readwrite"},
-    "getter": {"jobs/": "readwrite", "__claims/jobs/": "read"},
-    "worker": {"jobs/": "readwrite", "__claims/jobs/": "readwrite"},
+ITEMS_ONLY = {"jobs/": "readwrite"}
+ROLES = {  # each but the first lacks a permission
+    "complete": ITEMS_ONLY | {"__claims/jobs/": "readwrite", "__jobs/": "readwrite"},
+    "producer": ITEMS_ONLY,
+    "getter": ITEMS_ONLY | {"__claims/jobs/": "read"},
+    "worker": ITEMS_ONLY | {"__claims/jobs/": "readwrite"},
 }
 
 
+async def add_users(admin) -> None:
+    for name, grants in {**ROLES, "root": {}}.items():
+        await admin.auth.add_user(name, "secret")
+        await admin.auth.add_role(name)
+        await admin.auth.grant_role(name, name)
+        for prefix, access in grants.items():
+            await admin.auth.grant(name, access=access, prefix="app/" + prefix)
+    await admin.auth.enable()
+
+
 @pytest.fixture
-async def queue_of(url):
-    """Opens the queue as a user with the least permissions that release 0.5.0 needed."""
+async def client_of(url):
+    """Opens a client of the namespace `app/` as the user with one of the `ROLES`, or as root."""
     async with open_client(url) as admin:
-        for name, grants in {**ROLES, "root": {}}.items():
-            await admin.auth.add_user(name, "secret")
-            await admin.auth.add_role(name)
-            await admin.auth.grant_role(name, name)
-            for prefix, access in grants.items():
-                await admin.auth.grant(name, access=access, prefix="app/" + prefix)
-        await admin.auth.enable()
+        await add_users(admin)
 
     @asynccontextmanager
     async def opened(user):
         async with open_client(url, user=user, password="secret") as client:
-            yield client.namespace("app/").queue("jobs", max_attempts=1)
+            yield client.namespace("app/")
 
     return opened
 
 
-async def test_narrow_roles_keep_working_and_errors_name_the_prefixes(queue_of, caplog):
-    async with (
-        queue_of("root") as root,
-        queue_of("producer") as producer,
-        queue_of("getter") as getter,
-        queue_of("worker") as worker,
-    ):
-        async with trio.open_nursery() as nursery:
-            nursery.start_soon(getter.get)
-            nursery.start_soon(finish, worker)
-            await trio.sleep(0.1)
-            await producer.put("a")
-            await producer.put("b")
-        await root.put("c", id="c")
-        assert await getter.get() == b"c"
-        await root.put("d", id="c")
-        assert await drain(worker) == ["d"]
+def lacks(prefix: str):
+    return pytest.raises(PermissionDenied, match=f"needs to read and write .*'app/{prefix}'")
 
-        with pytest.raises(PermissionDenied) as caught:
-            await finish(producer)
-        assert "'app/__claims/jobs/'" in str(caught.value)
-        await producer.put("dies")
-        await fail(worker)
+
+@both_kinds
+async def test_the_three_prefixes_are_enough(client_of, kind, caplog):
+    async with client_of("complete") as client:
+        queue = getattr(client, kind)("jobs", max_attempts=2, retry_delay=0)
+        await client.txn(then=[await queue.prepare_put("dies", id=1, remember=60)])
+        for _ in range(2):
+            await fail(queue)
+        assert await queue.requeue(*await queue.dead_letters())
+        await queue.put("b", id=2)
+        assert (await queue.get(), await drain(queue)) == (b"dies", ["b"])
+    assert "permission" not in caplog.text
+
+
+async def test_a_narrow_role_fails_with_the_prefix_and_loses_no_item(client_of):
+    async with (
+        client_of("root") as root,
+        client_of("producer") as producer,
+        client_of("getter") as getter,
+    ):
+        with lacks("__claims/jobs/"):
+            await getter.queue("jobs").get(wait=60)
+        await root.queue("jobs").put("a", id="a")
+        await root.put("jobs/other", "")
+        before, narrow = (await root.get_prefix("")).items, producer.queue("jobs")
+        for call in narrow.get, narrow.length, partial(finish, narrow):
+            with lacks("__claims/jobs/"):
+                await call()
+        with lacks("__claims/jobs/"):
+            await narrow.prepare_put("b")
+        with lacks("__jobs/"):
+            await getter.queue("jobs").get()
+        assert (await root.get_prefix("")).items == before
+
+
+async def test_a_put_needs_the_prefix_of_the_claims():
+    """Go's etcd 3.4.23 and 3.5.1 check no permissions in the nested write of the reserve."""
+    async with open_node(NodeSettings(bcrypt_cost=4)) as node, node.client() as admin:
+        await add_users(admin)
+        async with node.client(user="producer", password="secret") as producer:
+            queue = producer.namespace("app/").queue("jobs")
+            for call in partial(queue.put, "a"), partial(queue.put_many, ["a", "b"]):
+                with lacks("__claims/jobs/"):
+                    await call()
+            assert await queue.length() == 0
+
+
+async def test_a_worker_begins_no_job_that_its_role_could_not_finish(client_of, caplog):
+    runs = []
+
+    async def work(job):
+        runs.append((job.text, job.attempt))
+
+    async with client_of("root") as root, client_of("worker") as worker:
+        await root.queue("jobs").put("a", id="a")
+        with lacks("__jobs/"):
+            await finish(worker.queue("jobs"))
+        worker.queue("jobs").run_worker(work)
+        await until(lambda: "'app/__jobs/'" in caplog.text)
+        assert runs == []
+        await root.auth.grant("worker", access="readwrite", prefix="app/__jobs/")
+        await root.queue("jobs").wait_until_empty(60)
+    assert runs == [("a", 1)]
+
+
+async def test_an_item_whose_dead_letter_is_denied_does_not_run_again(client_of, caplog):
+    async with client_of("root") as root, client_of("worker") as worker:
+        queue = worker.queue("jobs", max_attempts=1)
+        await queue.put("dies")
+        await fail(queue)
         assert "'app/__jobs/'" in caplog.text
-        with pytest.raises(PermissionDenied) as caught:
-            await finish(worker)
-        assert "'app/__jobs/'" in str(caught.value)
+        with lacks("__jobs/"):
+            await finish(queue)
+        assert await root.queue("jobs").length() == 1
 
 
 @pytest.mark.parametrize(("failures", "next_attempt"), [(0, 1), (2, 4)])

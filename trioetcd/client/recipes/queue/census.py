@@ -15,7 +15,7 @@ from trioetcd.client.recipes.queue.protocol.keys import QueueKeys
 from trioetcd.client.recipes.queue.protocol.view import marks_of
 from trioetcd.client.txn import get_range, key
 from trioetcd.client.values import KeyValue, Listing, prefix_end
-from trioetcd.wire.errors import Compacted, PermissionDenied
+from trioetcd.wire.errors import Compacted
 
 COUNTED_KEYS = 500  # in the first page
 MAX_PAGE_KEYS = 16_000  # at which the pages of a long scan stop growing
@@ -55,9 +55,8 @@ async def count_items(
     census = await _count(client, keys, keys.items, keys.is_item, revision, page_keys)
     marks: dict[bytes, int] = {}
     if census.count < census.total:
-        with suppress(PermissionDenied):  # a producer's role may cover only the items
-            claims = await client.get_prefix(keys.claims, revision=census.revision, keys_only=True)
-            marks = marks_of(keys, claims)
+        claims = await client.get_prefix(keys.claims, revision=census.revision, keys_only=True)
+        marks = marks_of(keys, claims)
     doubtful = [kv.key for kv in census.listed if keys.may_be_lock(kv.key)]
     census.listed = [kv for kv in census.listed if not keys.may_be_lock(kv.key)]
     for kv in await read_keys(client, [*doubtful, *marks], census.revision):

@@ -4,7 +4,6 @@ import random
 import re
 from collections import deque
 from collections.abc import Iterator, Sequence
-from contextlib import suppress
 from datetime import timedelta
 from typing import TYPE_CHECKING, NamedTuple
 
@@ -29,7 +28,7 @@ from trioetcd.client.recipes.queue.protocol.selection import BATCH_BYTES
 from trioetcd.client.txn import Condition, Operation, delete, get, get_prefix, key, put, txn
 from trioetcd.client.value_stream import Progress
 from trioetcd.client.values import Data, KeyValue, Value, prefix_end, value_bytes
-from trioetcd.wire.errors import EtcdError, PermissionDenied, RequestTooLarge
+from trioetcd.wire.errors import EtcdError, RequestTooLarge
 from trioetcd.wire.grpc.client.failures import Fate, classify
 
 if TYPE_CHECKING:
@@ -119,10 +118,9 @@ class Producer:
         The keys that items share are written now, because a transaction may write a key only once.
         """
         guards = self._guards([item])
-        with suppress(PermissionDenied):
-            reads = [get_prefix(self._keys.reserve, keys_only=True), *map(get, guards)]
-            if not all((await self._client.txn(then=reads)).listings):
-                await self._write_with_reserve([], [put(guard, b"") for guard in guards])
+        reads = [get_prefix(self._keys.reserve, keys_only=True), *map(get, guards)]
+        if not all((await self._client.txn(then=reads)).listings):
+            await self._write_with_reserve([], [put(guard, b"") for guard in guards])
         return txn(*await self._plan([item]))
 
     def _guards(self, items: Sequence[NewItem]) -> list[bytes]:
@@ -130,16 +128,11 @@ class Producer:
         return list(map(self._keys.guard, priorities))
 
     async def _write_with_reserve(self, when: list[Condition], then: list[Operation]) -> bool:
-        """Do without the reserve if the role may not write it, or the value fills the request."""
-        may_reserve = self._memory.puts.may_reserve
-        if may_reserve:
-            try:
-                return (await self._client.txn(when, [*then, keep_reserve(self._keys)])).succeeded
-            except (PermissionDenied, RequestTooLarge) as error:
-                may_reserve = not isinstance(error, PermissionDenied)
-        done = await self._client.txn(when, then)
-        self._memory.puts.may_reserve = may_reserve
-        return done.succeeded
+        """Do without the reserve if the value fills the request."""
+        try:
+            return (await self._client.txn(when, [*then, keep_reserve(self._keys)])).succeeded
+        except RequestTooLarge:
+            return (await self._client.txn(when, then)).succeeded
 
     async def _plan(self, items: Sequence[NewItem]) -> tuple[list[Condition], list[Operation]]:
         """Return the conditions that the items are new, and the writes that add them."""
@@ -201,7 +194,7 @@ class Producer:
 
     def _stamp(self, item: NewItem, now: float) -> bytes:
         """The time always advances, so that the items of one transaction keep their order."""
-        memory = self._memory.puts
+        memory = self._memory
         memory.last_stamp = max(int(now * MICROSECONDS), memory.last_stamp + 1)
         return stamp(memory.last_stamp, self._rng.getrandbits(32), item.digest)
 

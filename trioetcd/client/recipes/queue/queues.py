@@ -78,7 +78,8 @@ class _Queue:
 
     async def length(self) -> int:
         """Return the number of items, including those that are claimed or delayed."""
-        return (await current_items(self._client, self._keys)).count
+        with self._explained():
+            return (await current_items(self._client, self._keys)).count
 
     async def status(self) -> QueueStatus:
         """Count the waiting, running, delayed and dead items, and find the age of the oldest.

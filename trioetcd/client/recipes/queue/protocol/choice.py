@@ -121,19 +121,17 @@ class Choice:
 
     # -- Deleting items
 
-    def removal(self, *, cleans_up: bool) -> list[Operation]:
+    def removal(self) -> list[Operation]:
         """The operations with which `get` deletes its one item.  The first result has the value.
 
-        `cleans_up` also deletes the item's id, and the reserve of a queue that becomes empty.  That
-        needs permissions which the caller of `get` may lack.
+        They also delete the item's id, and the reserve of a queue that becomes empty.
         """
         keys, view, [item] = self.keys, self.view, self.items
         then = self.deletions(item, previous=True)
-        if cleans_up:
-            then += map(op.delete, keys.id_keys(item.key))
-            if view.has_reserve and view.length == 1:
-                is_last = op.keys(keys.items).mod_revision == item.mod_revision
-                then.append(op.txn([is_last], [release_reserve(keys)]))
+        then += map(op.delete, keys.id_keys(item.key))
+        if view.has_reserve and view.length == 1:
+            is_last = op.keys(keys.items).mod_revision == item.mod_revision
+            then.append(op.txn([is_last], [release_reserve(keys)]))
         return then
 
     def deletions(self, item: Item, *, previous: bool = False) -> list[Operation]:

@@ -65,7 +65,16 @@ class ClaimRequest:
                 writes += self._choice.deletions(item)
                 writes.append(op.put(item.original_key, moved.value))
             writes += claim.writes(record=encode(claim.attempt))
-        return writes
+        return writes + self._permission_check()
+
+    def _permission_check(self) -> list[Operation]:
+        """Have the claim refused if the role may not delete the items' ids when their jobs end.
+
+        Otherwise a job would run although its success cannot be stored.  The key is never used.
+        """
+        keys = self._choice.keys
+        has_id = any(keys.id_keys(item.key) for item in self._choice.items)
+        return [op.delete(keys.ids)] if has_id else []
 
     def value_reads(self) -> list[Operation]:
         """Read the items that do not move.  These must be the transaction's first reads."""

@@ -64,13 +64,7 @@ from trioetcd.client.recipes.queue.protocol.settlement import Settlement
 from trioetcd.client.recipes.queue.protocol.survey import Survey
 from trioetcd.client.recipes.queue.protocol.view import Heads, View
 from trioetcd.client.txn import Txn
-from trioetcd.wire.errors import (
-    Compacted,
-    EtcdError,
-    LeaseNotFound,
-    PermissionDenied,
-    QuotaExceeded,
-)
+from trioetcd.wire.errors import Compacted, EtcdError, LeaseNotFound, QuotaExceeded
 from trioetcd.wire.grpc.client.failures import Fate, classify
 
 CLAIM_BATCH = 13  # items; a claim and an acknowledgement take up to 9 of etcd's 128 operations
@@ -116,7 +110,7 @@ class Thrift(Enum):
 
     NONE = auto()
     SINGLE = auto()  # one outcome or item at a time, without a ticket, and from the reserve
-    BARE = auto()  # moreover, a delayed item stays under its key, and `get` does not clean up
+    BARE = auto()  # moreover, a delayed item stays under its key
 
 
 class Ending(Enum):
@@ -429,8 +423,8 @@ class Consumer:
             return self._begin()
         if self._kind is Kind.GET:
             when = self._choice.conditions(is_ordered=self._policy.is_ordered)
-            then = self._choice.removal(cleans_up=self._thrift is not Thrift.BARE)
-            return self._enter(State.REMOVING, Send(when, then + self._ticket.writes(0)))
+            then = self._choice.removal() + self._ticket.writes(0)
+            return self._enter(State.REMOVING, Send(when, then))
         if not self.lease_id:
             return self._enter(State.LEASING, actions.NeedLease())
         if self._thrift is not Thrift.BARE and (reads := self._choice.reads_for_moves()):
@@ -598,8 +592,6 @@ class Consumer:
         return self.memory.has_responded and (self.is_stopping or self._now.monotonic < deadline)
 
     def _ask_for_less(self, refusal: EtcdError) -> Action:
-        if self.state is State.LOOKING and isinstance(refusal, PermissionDenied):
-            self._ticket.on_removed()  # the role may not even delete it
         match self.state, self._thrift:
             case State.WAITING | State.LEASING, _:
                 return self._fail(refusal)
@@ -609,8 +601,6 @@ class Consumer:
                 kept_lease = 0 if self.is_stopping else self.lease_id
                 if not self._outbox.on_first_refused(refusal, self._now.wall, kept_lease):
                     return self._fail(refusal)
-            case State.REMOVING, Thrift.SINGLE:
-                self._thrift = Thrift.BARE
             case State.CLAIMING, Thrift.SINGLE if is_too_large(refusal):
                 self._thrift = Thrift.BARE
             case State.CLAIMING, _ if isinstance(refusal, QuotaExceeded):

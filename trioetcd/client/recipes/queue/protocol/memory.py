@@ -14,19 +14,11 @@ REMEMBERED_QUEUES = 1024  # by one client, which forgets the least recently used
 
 
 @dataclass(slots=True)
-class PutMemory:
-    """What the producers of one client share."""
-
-    may_reserve: bool = True  # false if the client's role may only write items
-    last_stamp: int = 0  # the time in the latest stamp
-
-
-@dataclass(slots=True)
 class QueueMemory:
     """What one client remembers of one queue."""
 
     has_responded: bool = False  # the cluster was reached once, so outages are waited out
-    puts: PutMemory = field(default_factory=PutMemory)
+    last_stamp: int = 0  # the time in the stamp of the latest put
     line: Line = field(default_factory=Line)
     experience: Experience = field(default_factory=Experience)
     survey: Survey = field(default_factory=Survey)

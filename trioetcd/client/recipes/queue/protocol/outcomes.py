@@ -2,7 +2,7 @@
 
 Pure.  Every write compares a revision that it also changes, so at most one copy takes effect,
 however late another arrives.  An outcome has several *forms*, from the preferred one to the one
-that a full quota, a full database or a narrow role is most likely to accept.
+that a full quota or a full database is most likely to accept.
 """
 
 from abc import ABC, abstractmethod
@@ -61,11 +61,7 @@ class Outcome(ABC):
     @property
     def reserves(self) -> Sequence[Reserve]:
         """One entry for each form."""
-        return Reserve.RESTORE, Reserve.IGNORE, Reserve.IGNORE
-
-    @property
-    def is_minimal(self) -> bool:
-        return self.form == len(self.reserves) - 1
+        return Reserve.RESTORE, Reserve.IGNORE
 
     @property
     def size(self) -> int:
@@ -97,9 +93,8 @@ class Acknowledgement(Outcome):
         return [self.claim.is_held()]
 
     def removals(self) -> list[Operation]:
-        """The minimal form needs no permission for the key of the item's id."""
         item_key = self.claim.item_key
-        ids = [] if self.is_minimal else self.keys.id_keys(item_key)
+        ids = self.keys.id_keys(item_key)
         return [delete(one) for one in (item_key, claim_key(item_key), attempt_key(item_key), *ids)]
 
     def operation(self) -> Operation:
@@ -139,6 +134,14 @@ class HandBack(Outcome):
     """Takes back the count of an attempt, and releases the claim unless `keeps_claim`."""
 
     keeps_claim: bool = False
+
+    @property
+    def reserves(self) -> Sequence[Reserve]:
+        return Reserve.RESTORE, Reserve.IGNORE, Reserve.IGNORE
+
+    @property
+    def is_minimal(self) -> bool:
+        return self.form == len(self.reserves) - 1
 
     def operation(self) -> Operation:
         """The minimal form only deletes, so a full database accepts it.

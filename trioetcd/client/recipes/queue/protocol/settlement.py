@@ -46,7 +46,6 @@ class Place(Enum):
 
     DEAD_LETTER = auto()
     RETRY_KEY = auto()
-    RETRY_KEY_ONLY = auto()  # without updating the key of the item's id
     RECORD = auto()  # the item stays under its key
     MEMORY = auto()  # the same, but only this client knows of the failure
     LATER = auto()  # only the claim ends, so the attempt is settled later like a crash
@@ -101,8 +100,6 @@ class Settlement(Outcome):
         elif self.is_ordered:  # it is the next to be claimed, so its record may use up the reserve
             forms.append((Place.RECORD, Reserve.IGNORE))
         elif not self.ended.is_suspect:  # only a record can store that its worker has died
-            if self.keys.id_keys(kv.key):
-                forms.insert(0, (Place.RETRY_KEY_ONLY, Reserve.RESTORE))
             forms.insert(0, (Place.RETRY_KEY, Reserve.RESTORE))
         if not self.keys.has_form(kv.key):  # without its record, the key would not be an item
             return [*forms, (Place.RECORD, Reserve.IGNORE)]
@@ -158,11 +155,10 @@ class Placement(Outcome):
             case Place.DEAD_LETTER:
                 letter = encode_letter(kv.value, item.priority, attempt, self.settlement.time)
                 return [put(self._letter_key, letter), *map(delete, (kv.key, record, *ids))]
-            case Place.RETRY_KEY | Place.RETRY_KEY_ONLY:
+            case Place.RETRY_KEY:
                 new = keys.retry_key(item.original_key, item.priority, attempt.number, attempt.due)
                 move = [put(new, kv.value), delete(kv.key), delete(record)]
-                if self._place is Place.RETRY_KEY:
-                    move += [put(one, new.removeprefix(keys.items)) for one in ids]
+                move += [put(one, new.removeprefix(keys.items)) for one in ids]
                 if attempt.error:
                     note = Attempt.neutral(attempt.number)._replace(error=attempt.error)
                     move.append(put(attempt_key(new), note.encode()))
