@@ -5,6 +5,9 @@ a lock in a child, which would wait for it forever.  So the library works in *se
 waits for the sections of other threads, and new sections wait for the fork.  Each side announces
 itself before it looks for the other, so they cannot miss each other.
 
+The two sides take turns: a fork first lets the sections begin that have waited for an earlier fork.
+A burst of forks leaves almost no gap, and would otherwise keep a client from renewing its leases.
+
 A run of Trio is in a section between two of its waits for I/O.  The few threads without Trio, which
 look names up or report a callback's error, open sections of their own.
 
@@ -28,6 +31,7 @@ POLL_SECONDS = 0.001
 # What is under way, with the id of its native thread.
 _sections: dict[object, int] = {}
 _forks: dict[object, int] = {}
+_delayed: dict[object, int] = {}  # sections that a fork has kept from beginning
 
 
 @contextmanager
@@ -80,10 +84,14 @@ _busy_run = trio.lowlevel.RunVar[_BusyRun | None]("busy run", None)
 def _begin(section: object, thread: int) -> None:
     """A nested section does not wait, because the fork waits for the outer one."""
     _sections[section] = thread
-    while _forks and _of_others(_forks) and [*_sections.copy().values()].count(thread) == 1:
-        _sections.pop(section, None)
-        _wait_for_others(_forks)
-        _sections[section] = thread
+    try:
+        while _forks and _of_others(_forks) and [*_sections.copy().values()].count(thread) == 1:
+            _delayed[section] = thread
+            _sections.pop(section, None)
+            _wait_for_others(_forks)
+            _sections[section] = thread
+    finally:
+        _delayed.pop(section, None)
 
 
 def _of_others(running: dict[object, int]) -> list[object]:
@@ -121,6 +129,7 @@ def _register_handlers() -> None:
 
 def _before_fork() -> None:
     thread = native("get_ident")()
+    _wait_for_others(_delayed)
     _forks[thread] = thread
     _wait_for_others(_sections)
 
@@ -132,6 +141,7 @@ def _in_parent() -> None:
 def _in_child() -> None:
     _forks.clear()
     _sections.clear()
+    _delayed.clear()
 
 
 os_processes.after_fork(_in_child)

@@ -197,6 +197,42 @@ def test_new_work_waits_for_the_fork():
     assert statuses(WORK_DURING_FORK) == ["False", "0"]
 
 
+# A section tries to begin during one fork.  Its thread does not run again until the next fork waits
+# for something, as when the forking thread keeps the GIL.
+BACK_TO_BACK = """
+is_waiting, may_run = threading.Event(), threading.Event()
+
+def wait_until(is_done):
+    if threading.current_thread() is not threading.main_thread():
+        is_waiting.set()
+        may_run.wait()
+    elif is_waiting.is_set():
+        may_run.set()
+    return original(is_done)
+
+def section():
+    with fork_guard.delaying_forks():
+        is_busy.set()
+
+def after_the_wait():
+    print(is_busy.is_set(), flush=True)
+    start(section)
+    is_waiting.wait()
+
+os.register_at_fork(before=after_the_wait)
+fork_guard.WAIT_SECONDS = 600
+section()
+is_busy.clear()
+original, fork_guard._wait_until = fork_guard._wait_until, wait_until
+fork()
+fork()
+"""
+
+
+def test_work_that_has_waited_for_a_fork_comes_before_the_next_fork():
+    assert statuses(BACK_TO_BACK) == ["False", "0", "True", "0"]
+
+
 NOT_OURS = """
 async def main():
     async with trioetcd.open_client("http://127.0.0.1:1"):
