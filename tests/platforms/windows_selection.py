@@ -23,7 +23,7 @@ NEEDS = {
     "the signals of Unix": [
         *("sigterm", "blocking/faults/test_semaphore.py", "blocking/faults/test_processes.py"),
         *("lifecycle/test_other_handlers.py", "lifecycle/test_process_pools.py"),
-        "ctl/test_lock_command.py",
+        *("ctl/test_lock_command.py", "ctl/test_command_inheritance.py"),
         *("wherever_it_", "true_at_once_after_a_pause", "jobs_end_in_the_same_way_on_etcd"),
         *("ctrl_c_ends_the_wait", "ctrl_c_ends_a_call_that_waits", "ctrl_c_interrupts_the_wait"),
     ],

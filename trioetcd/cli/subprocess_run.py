@@ -19,6 +19,7 @@ from trioetcd.wire.support.portability import os_processes
 from trioetcd.wire.support.tasks import background_tasks, move_on_when
 
 KILLED = 255  # exit status of a command whose program a signal has killed
+HAS_GUARDIAN = portability.NAME == "linux"
 
 
 class ChildFailed(Exception):
@@ -29,86 +30,107 @@ class ChildFailed(Exception):
         self.status = status
 
 
-async def run_child(command: Sequence[str], variables: Mapping[str, str], console: Console) -> None:
-    """Run a program with `variables` in its environment, no input, and this process's output.
+class Launcher:
+    """Runs programs with the output, descriptors and environment that this process was given.
 
-    Cancellation terminates the program.
-
-    Raises:
-        ChildFailed
+    Create it before the command opens connections or handles signals.
     """
-    program = os_processes.program_file(command[0])
-    try:
-        status = await _run([program, *command[1:]], variables, console)
-    except OSError as error:
-        raise ChildFailed(_not_started(command[0], error)) from error
-    if status:
-        raise ChildFailed(*_ended(status))
 
+    def __init__(self, console: Console, *, passes_input: bool = False) -> None:
+        self._console = console
+        self._stdin = None if passes_input and console.is_process else b""
+        is_own = console.environ is os.environ
+        self._environ = os_processes.inherited_environment() if is_own else console.environ
+        self._descriptors = os_processes.inherited_descriptors() if console.is_process else []
+        # The ignored signals that an `exec` will not pass on, because this process needs them.
+        self._ignored = ["SIGINT"] if signal.getsignal(signal.SIGINT) == signal.SIG_IGN else []
+        if os_processes.keep_statuses_of_children():
+            self._ignored.append("SIGCHLD")
 
-async def run_guarded(
-    command: Sequence[str],
-    variables: Mapping[str, str],
-    console: Console,
-    stop: trio.Event,
-    *,
-    grace: float,
-    hurry: float,
-) -> None:
-    """Like `run_child`, but the program's descendants are stopped with it, and are waited for.
+    async def run(self, command: Sequence[str], variables: Mapping[str, str]) -> None:
+        """Run a program with `variables` added to its environment.  Cancellation terminates it.
 
-    They are killed `grace` seconds after `stop` is set, and `hurry` seconds after a cancellation
-    or this process's death.  Outside Linux, only the program itself is stopped.
-    """
-    if portability.NAME != "linux":
-        async with move_on_when(stop):
-            return await run_child(command, variables, console)
-        raise ChildFailed(*_ended(-signal.SIGTERM))
+        Raises:
+            ChildFailed
+        """
+        program = os_processes.program_file(command[0])
+        try:
+            status = await self._run([program, *command[1:]], variables)
+        except OSError as error:
+            raise ChildFailed(_not_started(command[0], error)) from error
+        if status:
+            raise ChildFailed(*_ended(status))
 
-    guardian = import_module(f"{portability.__name__}.linux_guardian")
+    async def run_guarded(
+        self,
+        command: Sequence[str],
+        variables: Mapping[str, str],
+        stop: trio.Event,
+        *,
+        grace: float,
+        hurry: float,
+    ) -> None:
+        """Like `run`, but the program's descendants are stopped with it, and are waited for.
 
-    async def send_hurry(process: trio.Process) -> None:
-        process.send_signal(guardian.HURRY)
+        They are killed `grace` seconds after `stop` is set, and `hurry` seconds after a
+        cancellation or this process's death.  Without HAS_GUARDIAN, only the program itself is
+        stopped, and Trio kills it after 5 seconds.
+        """
+        if not HAS_GUARDIAN:
+            async with move_on_when(stop):
+                return await self.run(command, variables)
+            raise ChildFailed(*_ended(-signal.SIGTERM))
 
-    reading, writing = os.pipe()
-    with FileIO(reading) as results:
-        with FileIO(writing, "w"):
-            arguments = map(str, (guardian.__file__, os.getpid(), writing, grace, hurry))
-            words = [sys.executable, "-I", "-S", *arguments, *command]
-            status = await _run(
-                words, variables, console, stop, pass_fds=[writing], deliver_cancel=send_hurry
+        guardian = import_module(f"{portability.__name__}.linux_guardian")
+
+        async def send_hurry(process: trio.Process) -> None:
+            process.send_signal(guardian.HURRY)
+
+        ctype = f"={self._environ['LC_CTYPE']}" if "LC_CTYPE" in self._environ else ""
+        reading, writing = os.pipe()
+        with FileIO(reading) as results:
+            with FileIO(writing, "w"):
+                arguments = os.getpid(), writing, grace, hurry, " ".join(self._ignored), ctype
+                program = sys.executable, "-I", "-S", guardian.__file__
+                words = [*map(str, (*program, *arguments)), *command]
+                status = await self._run(
+                    words, variables, stop, [writing], deliver_cancel=send_hurry
+                )
+            # There is no result if the guardian was killed.
+            kind, number = results.read().split() or (b"status", status)
+        if kind == b"errno":
+            error = OSError(int(number), os.strerror(int(number)))
+            raise ChildFailed(_not_started(command[0], error))
+        if int(number):
+            raise ChildFailed(*_ended(int(number)))
+
+    async def _run(
+        self,
+        words: Sequence[str],
+        variables: Mapping[str, str],
+        stop: trio.Event | None = None,
+        descriptors: Sequence[int] = (),
+        **options: Any,
+    ) -> int:
+        """Return the program's status.  It gets SIGTERM once `stop` is set.  Raises OSError."""
+        captured = not self._console.is_process
+        options["pass_fds"] = [*self._descriptors, *descriptors]
+        async with background_tasks() as nursery:
+            started = trio.TASK_STATUS_IGNORED if stop is None else _Terminator(nursery, stop)
+            done = await trio.run_process(
+                words,
+                stdin=self._stdin,
+                env={**self._environ, **variables},
+                capture_stdout=captured,
+                capture_stderr=captured,
+                check=False,
+                task_status=started,
+                **options,
             )
-        # There is no result if the guardian was killed.
-        kind, number = results.read().split() or (b"status", status)
-    if kind == b"errno":
-        raise ChildFailed(_not_started(command[0], OSError(int(number), os.strerror(int(number)))))
-    if int(number):
-        raise ChildFailed(*_ended(int(number)))
-
-
-async def _run(
-    words: Sequence[str],
-    variables: Mapping[str, str],
-    console: Console,
-    stop: trio.Event | None = None,
-    **options: Any,
-) -> int:
-    """Return the program's status.  It gets SIGTERM once `stop` is set.  Raises OSError."""
-    captured = not console.is_process
-    async with background_tasks() as nursery:
-        done = await trio.run_process(
-            words,
-            env={**console.environ, **variables},
-            capture_stdout=captured,
-            capture_stderr=captured,
-            check=False,
-            task_status=trio.TASK_STATUS_IGNORED if stop is None else _Terminator(nursery, stop),
-            **options,
-        )
-    if captured:
-        console.print(done.stdout)
-        console.stderr.write(done.stderr)
-    return done.returncode
+        if captured:
+            self._console.print(done.stdout)
+            self._console.stderr.write(done.stderr)
+        return done.returncode
 
 
 class _Terminator(NamedTuple):

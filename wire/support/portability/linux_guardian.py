@@ -13,8 +13,8 @@ that remain get SIGKILL:
 
 If Ctrl-C has ended the command, the others have received it too, and get `hurry` before SIGTERM.
 
-Arguments: the parent's id, a descriptor for the result, `grace` and `hurry` in seconds, and the
-command.  The result is `status N`, with a negative N for a signal, or `errno N` if it cannot start.
+The command inherits all that the guardian was given, except the descriptor for the result.  That
+result is `status N`, with a negative N for a signal, or `errno N` if the command cannot start.
 Source: prctl(2), PR_SET_CHILD_SUBREAPER and PR_SET_PDEATHSIG.
 """
 
@@ -42,7 +42,7 @@ class Guardian:
         self._has_terminated = False
         self._status: int | None = None  # of the command
 
-    def run(self, command: list[str]) -> int:
+    def run(self, command: list[str], ignored: list[signal.Signals]) -> int:
         """Return the command's status once it has exited, or once all processes have been stopped.
 
         Raises:
@@ -55,9 +55,11 @@ class Guardian:
 
         def in_child() -> None:
             _prctl(_PR_SET_PDEATHSIG, signal.SIGKILL)  # in case the guardian itself is killed
+            for number in ignored:
+                signal.signal(number, signal.SIG_IGN)
             signal.pthread_sigmask(signal.SIG_SETMASK, mask)
 
-        child = subprocess.Popen(command, preexec_fn=in_child)
+        child = subprocess.Popen(command, close_fds=False, preexec_fn=in_child)
         while self._reap(child.pid) and (self._status is None or self._kill_at < inf):
             if os.getppid() != self._parent:
                 self._stop(self._hurry)
@@ -125,9 +127,22 @@ def _send_to_descendants(*numbers: int) -> None:
                 os.kill(process, number)
 
 
-def main(parent: str, descriptor: str, grace: str, hurry: str, *command: str) -> None:
+def main(
+    parent: str, descriptor: str, grace: str, hurry: str, ignored: str, ctype: str, *command: str
+) -> None:
+    """`grace` and `hurry` are seconds, and `ignored` names the signals that the command ignores.
+
+    `ctype` is `=` and the value of LC_CTYPE, or empty if that is not set.  It is an argument
+    because Python changes the variable in the C locale (PEP 538).
+    """
+    os.set_inheritable(int(descriptor), False)
+    os.environ.pop("LC_CTYPE", None)
+    if ctype:
+        os.environ["LC_CTYPE"] = ctype.removeprefix("=")
+    guardian = Guardian(int(parent), float(grace), float(hurry))
+    signals = [signal.Signals[name] for name in ignored.split()]
     try:
-        result = f"status {Guardian(int(parent), float(grace), float(hurry)).run([*command])}"
+        result = f"status {guardian.run([*command], signals)}"
     except OSError as error:
         result = f"errno {error.errno}"
     with suppress(BrokenPipeError):  # the parent is gone

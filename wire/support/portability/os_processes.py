@@ -5,6 +5,7 @@ import mmap
 import os
 import shlex
 import shutil
+import signal
 import sys
 import time
 from collections.abc import Callable, Sequence
@@ -78,6 +79,40 @@ def program_file(name: str) -> str:
         return shutil.which(name) or name
     else:
         return name
+
+
+def inherited_descriptors() -> list[int]:
+    """The descriptors above 2 that would survive an `exec`; Python opens none of that kind."""
+    found = []
+    if sys.platform != "win32":
+        with suppress(FileNotFoundError):  # as in a chroot
+            for number in map(int, os.listdir("/dev/fd")):
+                with suppress(OSError):  # the listing's own descriptor is closed again
+                    if number > 2 and os.get_inheritable(number):
+                        found.append(number)
+    return found
+
+
+def inherited_environment() -> dict[str, str]:
+    """`os.environ` without the LC_CTYPE that Python sets in the C locale (PEP 538).
+
+    Only Linux shows what the variable was before.
+    """
+    environ = dict(os.environ)
+    if sys.platform == "linux":
+        with suppress(OSError), open("/proc/self/environ", "rb") as file:  # /proc may be missing
+            entries = (os.fsdecode(one).partition("=") for one in file.read().split(b"\0"))
+            environ.pop("LC_CTYPE", None)
+            environ |= {name: value for name, _, value in entries if name == "LC_CTYPE"}
+    return environ
+
+
+def keep_statuses_of_children() -> bool:
+    """Stop ignoring SIGCHLD, which discards them, and return whether it was ignored."""
+    if sys.platform != "win32" and signal.getsignal(signal.SIGCHLD) == signal.SIG_IGN:
+        signal.signal(signal.SIGCHLD, signal.SIG_DFL)
+        return True
+    return False
 
 
 def descriptor_limit() -> int | None:

@@ -14,7 +14,7 @@ from trioetcd.cli.ctl.commands.keys import encoded, range_answer
 from trioetcd.cli.ctl.session import Session
 from trioetcd.cli.errors import CommandFailed, Misused
 from trioetcd.cli.pflag import Flag
-from trioetcd.cli.subprocess_run import ChildFailed, run_guarded
+from trioetcd.cli.subprocess_run import ChildFailed, Launcher
 from trioetcd.client import Client, Hold, LeaseLost
 from trioetcd.client.errors import WatchCompacted
 from trioetcd.client.recipes.lock import DEFAULT_TTL
@@ -91,6 +91,8 @@ async def lock(invocation: Invocation) -> None:
     if not invocation.arguments:
         raise Misused("lock takes a lock name argument and an optional command to execute")
     name, *command = invocation.arguments
+    # Scripts for etcdctl rely on its commands getting no input, as in a `while read` loop.
+    launcher = Launcher(invocation.session.console, passes_input=invocation.program != "etcdctl")
     client = await invocation.session.client()
     # Zero or less selects the default: client/v3/concurrency/session.go (WithTTL).
     ttl = max(invocation.parsed.number("ttl"), 0) or DEFAULT_TTL
@@ -100,7 +102,7 @@ async def lock(invocation: Invocation) -> None:
             async with client.lock(encoded(name), ttl=ttl) as held:
                 if command:
                     interruption.runs_command = True
-                    await _run_with(invocation.session, held, command, interruption.asked, ttl)
+                    await _run_with(launcher, held, command, interruption.asked, ttl)
                 else:
                     await _show_key(invocation.session, client, held.key)
                     await interruption.hold()
@@ -111,7 +113,7 @@ async def lock(invocation: Invocation) -> None:
 
 
 async def _run_with(
-    session: Session, held: Hold, command: Sequence[str], stop: trio.Event, ttl: int
+    launcher: Launcher, held: Hold, command: Sequence[str], stop: trio.Event, ttl: int
 ) -> None:
     """Run a command.  Raises CommandFailed, with its exit status, if it fails."""
     variables = {
@@ -122,7 +124,7 @@ async def _run_with(
     # thirds of the TTL.
     grace, hurry = max(ttl, STOP_SECONDS), min(ttl / 2, STOP_SECONDS)
     try:
-        await run_guarded(command, variables, session.console, stop, grace=grace, hurry=hurry)
+        await launcher.run_guarded(command, variables, stop, grace=grace, hurry=hurry)
     except ChildFailed as failed:
         raise CommandFailed(str(failed), failed.status) from failed
 

@@ -19,7 +19,7 @@ from trioetcd.cli.ctl.session import Session, error_text, grpc_error_text
 from trioetcd.cli.errors import CommandFailed, Exit, Misused
 from trioetcd.cli.pflag import BadFlags, Flag, HelpAsked, Parsed, parse_flags
 from trioetcd.cli.standard_streams import OutputLost
-from trioetcd.cli.subprocess_run import ChildFailed, run_child
+from trioetcd.cli.subprocess_run import ChildFailed, Launcher
 from trioetcd.client.values import prefix_range
 from trioetcd.client.watch import WatchRange, WatchResponses
 from trioetcd.wire.errors import Compacted, EtcdError, Refused, Status
@@ -92,17 +92,21 @@ async def watch(invocation: Invocation) -> None:
     end = environ.get("ETCDCTL_WATCH_RANGE_END", "")
     if end and not key:
         raise Misused(f"ETCDCTL_WATCH_KEY is empty but got ETCDCTL_WATCH_RANGE_END={go_quote(end)}")
+    launcher = Launcher(invocation.session.console)
     if invocation.parsed.is_on("interactive"):
-        await Prompt(invocation.session, key, end).run()
+        await Prompt(invocation.session, launcher, key, end).run()
         return
     watch_spec = watch_arguments(
         invocation.parsed, invocation.parsed.arguments, invocation.parsed.after_dashes, key, end
     )
-    await follow(invocation.session, watch_spec)
+    await follow(invocation.session, launcher, watch_spec)
 
 
 async def follow(
-    session: Session, watch_spec: WatchArguments, watching: set[WatchResponses] | None = None
+    session: Session,
+    launcher: Launcher,
+    watch_spec: WatchArguments,
+    watching: set[WatchResponses] | None = None,
 ) -> None:
     """Watch until the server cancels it; the watch is in `watching` as long as it runs."""
     client = await session.client()
@@ -114,7 +118,7 @@ async def follow(
             async for response in responses:
                 show(session, response)
                 if watch_spec.command:
-                    await run_for_each(watch_spec.command, response, session)
+                    await run_for_each(watch_spec.command, response, session, launcher)
     except EtcdError as error:
         session.console.complain(f"watch was canceled ({_reason(error)})")
         show(session, _last_response(responses.farewell))
@@ -171,7 +175,10 @@ def _json(response: etcdserverpb.WatchResponse, layout: str) -> dict[str, object
 
 
 async def run_for_each(
-    command: Sequence[str], response: etcdserverpb.WatchResponse, session: Session
+    command: Sequence[str],
+    response: etcdserverpb.WatchResponse,
+    session: Session,
+    launcher: Launcher,
 ) -> None:
     """Run the command for each event.  Raises CommandFailed if it fails."""
     for event in response.events:
@@ -182,7 +189,7 @@ async def run_for_each(
             "ETCD_WATCH_VALUE": go_quote(event.kv.value),
         }
         try:
-            await run_child(command, variables, session.console)
+            await launcher.run(command, variables)
         except ChildFailed as failed:
             shown = " ".join(go_quote(word) for word in command)
             session.console.complain(f"command [{shown}] error ({failed})")
@@ -192,8 +199,9 @@ async def run_for_each(
 class Prompt:
     """Runs the watches that the user types, in parallel, until input ends or a command fails."""
 
-    def __init__(self, session: Session, key: str, end: str) -> None:
+    def __init__(self, session: Session, launcher: Launcher, key: str, end: str) -> None:
         self._session = session
+        self._launcher = launcher
         self._key = key  # from the environment
         self._end = end
         self._watching: set[WatchResponses] = set()
@@ -230,7 +238,7 @@ class Prompt:
     ) -> None:
         """Run one watch; if the server cancels it, the others continue."""
         try:
-            await follow(self._session, watch_spec, self._watching)
+            await follow(self._session, self._launcher, watch_spec, self._watching)
         except WatchCanceled:
             pass
         except (CommandFailed, OutputLost) as failure:
