@@ -12,6 +12,7 @@ that remain get SIGKILL:
 - after the shorter `hurry`, if it has received `HURRY`, or if its parent is gone.
 
 If Ctrl-C has ended the command, the others have received it too, and get `hurry` before SIGTERM.
+A process that cannot be stopped, such as another user's, is reported and waited for.
 
 The command inherits all that the guardian was given, except the descriptor for the result.  That
 result is `status N`, with a negative N for a signal, or `errno N` if the command cannot start.
@@ -19,6 +20,7 @@ Source: prctl(2), PR_SET_CHILD_SUBREAPER and PR_SET_PDEATHSIG.
 """
 
 import os
+import select
 import signal
 import subprocess
 import sys
@@ -30,6 +32,8 @@ assert sys.platform == "linux"
 
 HURRY = signal.SIGUSR1
 LOOK_SECONDS = 0.05  # between two looks at the processes while they are being stopped
+NAMED_PROCESSES = 5  # in a warning
+DYING_SECONDS = 2.0  # after SIGKILL, until processes that remain are reported
 _PR_SET_PDEATHSIG, _PR_SET_CHILD_SUBREAPER = 1, 36
 _AWAITED = {signal.SIGCHLD, signal.SIGTERM, HURRY}
 _FROM_TERMINAL = {signal.SIGINT, signal.SIGQUIT, signal.SIGHUP}  # the command gets its own
@@ -38,8 +42,8 @@ _FROM_TERMINAL = {signal.SIGINT, signal.SIGQUIT, signal.SIGHUP}  # the command g
 class Guardian:
     def __init__(self, parent: int, grace: float, hurry: float) -> None:
         self._parent, self._grace, self._hurry = parent, grace, hurry
-        self._terminate_at = self._kill_at = inf
-        self._has_terminated = False
+        self._terminate_at = self._kill_at = self._first_kill_at = inf
+        self._has_terminated = self._has_warned = False
         self._status: int | None = None  # of the command
 
     def run(self, command: list[str], ignored: list[signal.Signals]) -> int:
@@ -87,11 +91,26 @@ class Guardian:
         return False
 
     def _send_due_signals(self) -> None:
-        if time.monotonic() >= self._kill_at:
-            _send_to_descendants(signal.SIGKILL)
-        elif time.monotonic() >= self._terminate_at and not self._has_terminated:
+        now, refused = time.monotonic(), []
+        if now >= self._kill_at:
+            self._first_kill_at = min(self._first_kill_at, now)
+            refused = _send_to_descendants(signal.SIGKILL)
+        elif now >= self._terminate_at and not self._has_terminated:
             self._has_terminated = True  # only once, to spare the commands that clean up
-            _send_to_descendants(signal.SIGTERM, signal.SIGCONT)
+            refused = _send_to_descendants(signal.SIGTERM, signal.SIGCONT)
+        if refused:
+            self._warn(f"this user may not send signals to {', '.join(refused)}")
+        elif (
+            now >= self._first_kill_at + DYING_SECONDS
+        ):  # it hangs in the kernel, or /proc hides it
+            self._warn("SIGKILL has not ended all of its processes")
+
+    def _warn(self, cause: str) -> None:
+        """Warn once.  A full or closed standard error must not keep other processes alive."""
+        text = f"warning: the command cannot be stopped, and may outlive the lock: {cause}\n"
+        with suppress(OSError):
+            if not self._has_warned and select.select([], [2], [], 0)[1]:
+                self._has_warned = bool(os.write(2, text.encode()))
 
     def _wait(self) -> None:
         received: signal.struct_siginfo | None
@@ -112,19 +131,31 @@ def _prctl(option: int, value: int) -> None:
         print(f"some of the command's processes may outlive the lock: {cause}", file=sys.stderr)
 
 
-def _send_to_descendants(*numbers: int) -> None:
-    """Parents come first, so that a shell starts no further program."""
+def _send_to_descendants(*numbers: int) -> list[str]:
+    """Return the ids and names of the first few processes that this user may not signal.
+
+    Parents come first, so that a shell starts no further program.
+    """
     children: dict[int, list[int]] = {}
-    for name in filter(str.isdigit, os.listdir("/proc")):
-        with suppress(OSError), open(f"/proc/{name}/stat", "rb") as status:  # it may have ended
-            parent = int(status.read().rpartition(b")")[2].split()[1])
-            children.setdefault(parent, []).append(int(name))
-    found = children.pop(os.getpid(), [])
+    names: dict[int, str] = {}  # of those that are no zombies
+    for process in map(int, filter(str.isdigit, os.listdir("/proc"))):
+        with suppress(OSError), open(f"/proc/{process}/stat", "rb") as status:  # it may have ended
+            name, _, fields = status.read().rpartition(b")")
+            state, parent = fields.split()[:2]
+            children.setdefault(int(parent), []).append(process)
+            if state != b"Z":
+                names[process] = f"{name.decode(errors='replace')})"
+    found, refused = children.pop(os.getpid(), []), []
     for process in found:
         found += children.pop(process, [])
-        for number in numbers:
-            with suppress(ProcessLookupError, PermissionError):  # another user's is only awaited
+        try:
+            for number in numbers:
                 os.kill(process, number)
+        except ProcessLookupError:
+            pass
+        except PermissionError:
+            refused += [names[process]] if process in names else []
+    return refused[:NAMED_PROCESSES]
 
 
 def main(
