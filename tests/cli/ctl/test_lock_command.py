@@ -2,15 +2,18 @@
 
 import os
 import pty
+import shutil
 import signal
 import subprocess
 import sys
 import time
 from contextlib import contextmanager, suppress
 from pathlib import Path
+from types import SimpleNamespace
 
 import pytest
 
+from tests.free_port import free_port
 from tests.polling import wait_until
 from trioetcd.testing import serve
 
@@ -18,6 +21,8 @@ pytestmark = [
     pytest.mark.realtime,
     pytest.mark.skipif(sys.platform != "linux", reason="only Linux has subreapers"),
 ]
+
+IS_ROOT = sys.platform == "linux" and os.geteuid() == 0
 
 # Each script writes the id of the process that does the work into the file `pid`.
 WORK = "sh -c 'echo $$ >new; mv new pid; exec sleep 100'"
@@ -123,3 +128,38 @@ def test_a_long_command_is_left_alone(server):
     """Trio ends the thread that has started a process after ten idle seconds."""
     with locking(server, "echo $$ >pid; sleep 60", ttl=10) as ctl:
         assert ctl.wait(90) == 0
+
+
+def test_a_command_is_dead_before_the_lease_of_a_partitioned_ctl_expires(server):
+    port = free_port()
+    gateway = [sys.executable, "-m", "trioetcd", "gateway", "start"]
+    gateway += [f"--endpoints={server.url}", f"--listen-addr=127.0.0.1:{port}"]
+    with subprocess.Popen(gateway) as link:
+        try:
+            with locking(SimpleNamespace(url=f"127.0.0.1:{port}"), SCRIPTS["stubborn"], ttl=6):
+                link.kill()
+                with server.client.lock("job", wait=30):
+                    assert not is_working()
+        finally:
+            link.kill()
+
+
+@pytest.mark.skipif(not (IS_ROOT and shutil.which("setpriv")), reason="needs root and setpriv")
+@pytest.mark.parametrize("is_foreign", [True, False])
+def test_a_process_that_cannot_be_stopped_is_named_and_waited_for(server, is_foreign):
+    """Without CAP_KILL, root is to another user's process what a user is to that of sudo."""
+    become = "setpriv --reuid=65534" if is_foreign else ""
+    script = f"{become} sleep 100 & sleep 1; echo $! >new; mv new pid; wait"
+    before = ["setpriv", "--bounding-set=-kill"]
+    with (
+        open("errors", "wb") as errors,
+        locking(server, script, before=before, stderr=errors) as ctl,
+    ):
+        ctl.terminate()
+        if is_foreign:
+            pid = int(Path("pid").read_text())
+            wait_until(lambda: f"{pid} (sleep)" in Path("errors").read_text())
+            assert server.client.get_prefix("job/").count == 1
+            os.kill(pid, signal.SIGKILL)
+        assert ctl.wait(20) == 255
+    assert Path("errors").read_text().count("cannot be stopped") == is_foreign

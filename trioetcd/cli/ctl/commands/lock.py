@@ -10,11 +10,12 @@ from contextlib import suppress
 import trio
 
 from trioetcd.cli.ctl.command import Command, Invocation
+from trioetcd.cli.ctl.command_lock import command_lock
 from trioetcd.cli.ctl.commands.keys import encoded, range_answer
 from trioetcd.cli.ctl.session import Session
 from trioetcd.cli.errors import CommandFailed, Misused
 from trioetcd.cli.pflag import Flag
-from trioetcd.cli.subprocess_run import ChildFailed, Launcher
+from trioetcd.cli.subprocess_run import HAS_GUARDIAN, ChildFailed, Launcher
 from trioetcd.client import Client, Hold, LeaseLost
 from trioetcd.client.errors import WatchCompacted
 from trioetcd.client.recipes.lock import DEFAULT_TTL
@@ -99,17 +100,23 @@ async def lock(invocation: Invocation) -> None:
 
     async def work(interruption: Interruption) -> None:
         try:
-            async with client.lock(encoded(name), ttl=ttl) as held:
-                if command:
+            if command:
+                async with command_lock(client, encoded(name), ttl, _hurry(ttl)) as held:
                     interruption.runs_command = True
                     await _run_with(launcher, held, command, interruption.asked, ttl)
-                else:
+            else:
+                async with client.lock(encoded(name), ttl=ttl) as held:
                     await _show_key(invocation.session, client, held.key)
                     await interruption.hold()
         except LeaseLost as lost:
             raise CommandFailed("session expired") from lost
 
     await until_signal(work)
+
+
+def _hurry(ttl: int) -> float:
+    """The seconds from SIGTERM to SIGKILL, if the lock is lost or this process is killed."""
+    return min(ttl / 2, STOP_SECONDS) if HAS_GUARDIAN else STOP_SECONDS
 
 
 async def _run_with(
@@ -120,9 +127,7 @@ async def _run_with(
         "ETCD_LOCK_KEY": held.key.decode(errors="surrogateescape"),
         "ETCD_LOCK_REV": str(held.token),
     }
-    # The lock is still held during `grace`.  If this process is killed, it lasts for at least two
-    # thirds of the TTL.
-    grace, hurry = max(ttl, STOP_SECONDS), min(ttl / 2, STOP_SECONDS)
+    grace, hurry = max(ttl, STOP_SECONDS), _hurry(ttl)  # the lease is renewed during `grace`
     try:
         await launcher.run_guarded(command, variables, stop, grace=grace, hurry=hurry)
     except ChildFailed as failed:
@@ -187,7 +192,10 @@ COMMANDS = [
         "",
         {
             "ttl": Flag(
-                10, "seconds after which the lock of a dead holder expires", kind="int", is_ttl=True
+                10,
+                "seconds after which a dead holder's lock expires; a command adds up to 5",
+                kind="int",
+                is_ttl=True,
             )
         },
     ),
