@@ -84,7 +84,8 @@ class ArchiveAccess:
         self.status = BackupStatus()
         self._executor = executor
         self._is_prepared = False
-        self._write_checked: tuple[int, list[History]] = 0, []  # in that term, with that listing
+        # The term and the listed histories at the last check of writing.  A change repeats it.
+        self._write_checked: tuple[int, list[History]] = 0, []
         self._write_checked_at = -math.inf
         notes = read_own_histories(source.disk, source.wal_directory)
         self.own_histories, since, self.ancestor = notes

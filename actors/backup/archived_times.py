@@ -1,11 +1,17 @@
 """The times of an archive: the excerpts of successive leaders, and whose clock to believe.
 
-Pure.  Excerpts join into a *clock span* as long as their steady clocks can be related: they are of
-one process, or two leaders have noted the same entry.  A restart usually begins a new span.
+Pure.  Each file has an `Excerpt` of its leader's record of times.  Its *marks* say when entries
+were applied, on the leader's *steady* clock, which is never set.  A clock that tells the time of
+day is described by its *offset*: the Unix time that it shows, minus the steady time.  A `Setting`
+is an offset of the leader's wall clock, with the steady time from which it held.
 
-Three kinds of clock tell the time of day: each leader's, the destination's, which stamps the files,
-and the reader's.  A leader's clock that the stamps confirm is right.  Where there is none, each
-clock that may be right gives a reading, and `decide` refuses if the readings differ.
+Excerpts join into a *clock span* as long as their steady clocks can be related: they are of one
+process, or two leaders have noted the same entry.  A restart usually begins a new span.
+
+Three kinds of clock tell the time of day: each leader's, the destination's, which *stamps* the
+files with a modification time, and the reader's.  A leader's clock that the stamps confirm is
+right.  Where there is none, each clock that may be right gives a *reading*, which is the known
+states on both sides of the time, and `decide` refuses if the readings differ.
 """
 
 import math
@@ -49,33 +55,43 @@ class ArchivedTimes:
         self._spans = [span for span in spans if span.has_marks]
         confirmed = [at for at, span in enumerate(self._spans) if span.confirmed_offsets()]
         for at, span in enumerate(self._spans):
-            is_original = bool(confirmed) and confirmed[0] < at  # a copy has new stamps throughout
+            # Copying stamps all files anew, so the stamps after a confirmed span are no copy's.
+            is_original = bool(confirmed) and confirmed[0] < at
             span.choose_clocks(unix_now, is_original=is_original, trusts_stamps=bool(confirmed))
 
     def readings(
         self, unix_seconds: float, *, is_relative: bool = False
     ) -> tuple[list[Bounds], float]:
-        """The arguments of `decide` for a time.  `is_relative`: it is counted back from now."""
+        """The readings of a time, and the seconds by which their clocks differ, for `decide`.
+
+        With `is_relative`, the time was counted back from now.  A wrong clock can place a time in
+        several spans, or between two.  But a span that is certain and contains it decides alone.
+        """
         readings: list[Bounds] = []
         certain: list[Bounds] = []
-        spread, earlier, is_after = 0.0, None, True
+        spread = 0.0
+        previous: _ClockSpan | None = None
+        may_follow_previous = True  # some clock places the time after the previous span's end
         for span in self._spans:
             moments = span.moments(unix_seconds, is_relative=is_relative)
             found = list(map(span.bounds, moments))
-            if is_after and found[0].before is None:
-                readings.append(_between(earlier, span))
+            earliest, latest = found[0], found[-1]
+            if may_follow_previous and earliest.before is None:
+                readings.append(_between(previous, span))
             inside = [one for one in found if one.before and one.after]
             readings += inside
-            certain += inside if span.is_certain and inside == found else []
-            if found[0].after and found[-1].before:
+            if span.is_certain and inside == found:
+                certain += inside
+            if earliest.after and latest.before:  # the moments are not all on one side of the span
                 spread = max(spread, moments[-1] - moments[0])
-            earlier, is_after = span, found[-1].after is None
-        if is_after:
-            readings.append(_between(earlier, None))
+            previous, may_follow_previous = span, latest.after is None
+        if may_follow_previous:
+            readings.append(_between(previous, None))
         if certain:
             return certain, spread
+        # If a span seems to begin before the previous one ends, their clocks differ by that much.
         overlaps = (one.last.unix_seconds - two.known_since for one, two in pairwise(self._spans))
-        return readings, max([spread, *overlaps]) if len(readings) > 1 else 0.0
+        return readings, (max([spread, *overlaps]) if len(readings) > 1 else 0.0)
 
     def time_of_change(self, revision: int) -> float | None:
         """The Unix time of a revision; None if no leader noted it, or the clocks disagree."""
@@ -90,14 +106,19 @@ def _between(earlier: _ClockSpan | None, later: _ClockSpan | None) -> Bounds:
 
 
 class _ClockSpan(Timeline):
-    """Excerpts on the steady clock of the first.  `choose_clocks` follows the last `join`."""
+    """Excerpts on the steady clock of the first.  `choose_clocks` follows the last `join`.
+
+    From `Timeline` it has the columns of its marks (`_times`, `_indexes`), their `_gaps`, the
+    leaders' `_settings`, and `_end`, the steady time after which nothing is known.
+    """
 
     def __init__(self, excerpt: Excerpt, stored: float | None) -> None:
         super().__init__()
         self._end = -math.inf
         self._is_interrupted = False  # entries before the next mark have no known times
-        self._tenures: list[tuple[float, Excerpt]] = []  # since when; the leader's last excerpt
-        self._stamps: list[tuple[Excerpt, float]] = []
+        # For each leader in turn: the steady time of its first mark, and its last excerpt.
+        self._tenures: list[tuple[float, Excerpt]] = []
+        self._stamps: list[tuple[Excerpt, float]] = []  # each with its file's modification time
         self._trusted: list[Setting] = []  # the settings that a second clock confirms
         self._offsets: list[float] = []  # of clocks that may be right throughout
         if excerpt.is_of_release_0_3:  # replayed entries have the time of the restart
@@ -149,6 +170,7 @@ class _ClockSpan(Timeline):
             self._stamps.append((excerpt, stored))
 
     def _add_marks(self, excerpt: Excerpt) -> None:
+        """Append the marks that are new, with a gap wherever times are unknown."""
         marks = excerpt.marks
         if excerpt.began is None and not (marks and marks[0].index == excerpt.after):
             self._is_interrupted = True
@@ -181,7 +203,16 @@ class _ClockSpan(Timeline):
         return delays
 
     def choose_clocks(self, unix_now: float, *, is_original: bool, trusts_stamps: bool) -> None:
-        """Decide which clocks count.
+        """Decide which clocks count.  The first case that applies decides:
+
+        1. The stamps confirm a leader's clock.  It is trusted.
+        2. The stamps are missing, or may be a copy's.  Each leader's clock may be right.
+        3. By the stamps the span ends in the reader's future, and by a leader's clock it does not.
+           The stamps are ignored, as in 2.
+        4. The stamps are confirmed in another span, and no slow upload explains the difference; or
+           by all leaders' clocks the span ends in the future, and by the stamps it does not.  Only
+           the destination's clock is trusted.
+        5. The destination's clock is one more that may be right.
 
         `is_original`: the span's files are no copies.  `trusts_stamps`: in some span, a leader's
         clock has agreed with the destination's.
@@ -193,23 +224,28 @@ class _ClockSpan(Timeline):
         if confirmed := self.confirmed_offsets():
             self._trust(confirmed)
             return
-        stored = self._stored_offset(is_original=is_original)
-        if stored is None:
+        destination = self._destination_offset(is_original=is_original)
+        if destination is None:
             return
-        is_slow = any(0 < stored - one < SLOW_UPLOAD_SECONDS for one in self._offsets)
-        possible = [one for one in self._offsets if self._end + one < unix_now + AGREE_SECONDS]
-        if self._end + stored > unix_now + UPLOAD_SECONDS and possible:
-            return  # the reader and a leader agree that the destination's clock is ahead
-        if (trusts_stamps and not is_slow) or (self._end + stored < unix_now and not possible):
+        end_by_stamps = self._end + destination
+        has_possible_clock = any(
+            self._end + one < unix_now + AGREE_SECONDS for one in self._offsets
+        )
+        if end_by_stamps > unix_now + UPLOAD_SECONDS and has_possible_clock:
+            return
+        is_slow = any(0 < destination - one < SLOW_UPLOAD_SECONDS for one in self._offsets)
+        if (trusts_stamps and not is_slow) or (end_by_stamps < unix_now and not has_possible_clock):
             self._settings = []
-            self._trust([stored])
+            self._trust([destination])
         else:
-            self._offsets.insert(0, stored)
+            self._offsets.insert(0, destination)
 
     def _final_offsets(self) -> list[float]:
         """The offsets with which the members' clocks were last seen, the latest one last."""
         offsets: list[float] = []
-        for excerpt in {one.run.partition("-")[0]: one for _, one in self._tenures}.values():
+        last_by_member = {one.run.partition("-")[0]: one for _, one in self._tenures}
+        for excerpt in last_by_member.values():
+            # If the clock was set shortly before, the setting before that may be the right one.
             is_settled = excerpt.taken - excerpt.settings[-1].since > SETTLED_SECONDS
             offsets += [offset for _, offset in excerpt.settings[-1 if is_settled else -2 :]]
         return offsets
@@ -220,18 +256,21 @@ class _ClockSpan(Timeline):
         self._trusted = [Setting(-math.inf, kept[0].offset if kept else offsets[-1]), *kept[1:]]
         self._offsets = [one for one in self._offsets if _agrees(one, offsets)]
 
-    def _stored_offset(self, *, is_original: bool) -> float | None:
+    def _destination_offset(self, *, is_original: bool) -> float | None:
         """The offset of the destination's clock; None if the stamps may be those of a copy."""
         if not self._stamps:
             return None
         offsets = [(excerpt.taken, stored - excerpt.taken) for excerpt, stored in self._stamps]
         least = min(offset for _, offset in offsets)
+        # A copy stamps all files at about one time.  Original stamps keep pace with the excerpts:
+        # files that were stored promptly then have the same offset, although they are far apart.
         prompt = [taken for taken, offset in offsets if offset - least <= STAMP_SECONDS]
         keeps_pace = max(prompt) - min(prompt) > 2 * STAMP_SECONDS
         is_earlier = least < min(self._offsets)  # a copy is never older than its original
         if not (is_original or keeps_pace or is_earlier):
             return None
-        # Stamps in whole seconds are rounded down, and no result may contain a later change.
+        # Stamps in whole seconds are rounded down.  A second is added for that, because no result
+        # may contain a later change.
         return least + all(stored % 1 == 0 for _, stored in self._stamps)
 
     def unix_time(self, steady: float) -> float:
@@ -240,12 +279,14 @@ class _ClockSpan(Timeline):
 
     def moments(self, unix_seconds: float, *, is_relative: bool) -> list[float]:
         """The steady times of a Unix time by each clock that may be right, in order."""
+        # By the clocks as they were last seen, and by the leaders' clocks as they were at the time.
         throughout = [unix_seconds - offset for offset in self._offsets]
         shown = [] if is_relative else list(shown_at(self._settings, unix_seconds, self._end))
         if not self.is_certain:
             return sorted([*throughout, *shown])
         trusted = list(shown_at(self._trusted, unix_seconds, math.inf))
         near = [one for one in throughout if abs(one - trusted[0]) <= AGREE_SECONDS]
+        # A setting under which no file was stored was never compared with the stamps.
         stamped = self._delays()
         unrefuted = [one for one in shown if not _agrees(_offset_at(self._settings, one), stamped)]
         return sorted([*trusted, *near, *unrefuted])

@@ -1,7 +1,18 @@
 """The chain of a history: the files that lead to its latest position, found from their names.
 
 Every log file starts at the position at which another one ends.  Files off the chain are harmless:
-the late upload of a deposed leader, or the parts of a merge that was interrupted.
+the late upload of a deposed leader, or the parts of a merge that was interrupted.  For example:
+
+    ORIGIN --gap--> A --log--> B --log--> C --gap--> D --log--> E  (head)
+                    A ------merged log--> C          snapshot   coverage file
+                    snapshot
+
+This chain has two stretches, A to C and D to E, and the merged file replaces its two parts.  A
+*coverage file* has no entries.  An idle leader writes it to say that a position was still the last
+one at a certain time.
+
+Positions sort by their index.  Their `order` compares the term first, as raft compares logs, and
+decides which one is the head.  Along one chain the two orders agree.
 """
 
 from collections.abc import Iterable, Mapping
@@ -92,7 +103,10 @@ class Chain:
         return File(LOG, self.head, end) if end.index > self.head.index else None
 
     def covered_until(self, end: Position) -> int:
-        """The last whole second of which the names show that the archive has all up to `end`."""
+        """The last whole Unix second at which, by the names, no entry had followed `end` yet.
+
+        The time of a position is rounded up, so only the second before it is certain.
+        """
         return max([end.time - 1, *(file.time for file in self.coverage if file.end == end)])
 
     def last_point_before(self, stretch: Stretch) -> Position | None:
@@ -105,30 +119,37 @@ class Chain:
         files = [file for file in self.files if file.kind != SNAPSHOT]
         files.sort(key=lambda file: -file.start.index)  # so that merged files replace their parts
         by_end = {file.end: file for file in files}
-        stretches = [Stretch(self.head)] if self.files else []
-        while stretches:
-            stretch = stretches[-1]
-            before = by_end.get(stretch.start) or _covering(files, stretch.start)
-            if before is not None and before.kind == LOG:
-                stretch.logs.append(before)
-                stretch.start = before.start
-                continue
-            earlier = self._latest_before(stretch.start)
-            if before is not None and before.kind == GAP:
-                stretch.gap = before
-            elif earlier is not None:
-                stretch.missing = before = File(LOG, earlier, stretch.start)
-            if before is None or earlier is None or before.start == ORIGIN:
-                break
-            stretches.append(Stretch(before.start))
+        stretches = []
+        end = self.head if self.files else None
+        while end is not None:
+            stretch = Stretch(end)
+            stretches.append(stretch)
+            while True:
+                file = by_end.get(stretch.start) or _spanning(files, stretch.start)
+                if file is None or file.kind == GAP:
+                    break
+                stretch.logs.append(file)
+                stretch.start = file.start
+            end = self._cross_break(stretch, gap=file)
         return stretches
+
+    def _cross_break(self, stretch: Stretch, gap: File | None) -> Position | None:
+        """Note why no log file leads to a stretch; return where the previous one ends, if any."""
+        stretch.gap = gap
+        latest = self._latest_before(stretch.start)
+        if latest is None:
+            return None  # the history begins here, or retention has removed the earlier files
+        if gap is None:
+            stretch.missing = File(LOG, latest, stretch.start)
+        end = latest if gap is None else gap.start
+        return None if end == ORIGIN else end
 
     def _latest_before(self, position: Position) -> Position | None:
         ends = (file.end for file in self.files if file.end.index < position.index)
         return max(ends, key=lambda end: end.order, default=None)
 
 
-def _covering(files: Iterable[File], position: Position) -> File | None:
+def _spanning(files: Iterable[File], position: Position) -> File | None:
     """A log file that spans a position: two leaders may have merged overlapping runs of files."""
     for file in files:
         if file.kind == LOG and file.start.index < position.index < file.end.index:

@@ -43,7 +43,8 @@ class ArchiveCleaner:
         self._retention_seconds = retention_seconds
         self._store_coverage = store_coverage
         self._damaged: set[File] = set()  # found by a merge, or before retention relies on them
-        self._checked: tuple[Retention, File] | None = None  # the last snapshot found intact
+        # The last snapshot that was found intact, and the retention, and so history, that has it.
+        self._checked: tuple[Retention, File] | None = None
 
     async def run(self) -> None:
         access = self._access
@@ -86,6 +87,7 @@ class ArchiveCleaner:
         is_checked = self._checked == (kept, snapshot)
         pieces = self._archive.check_snapshot(kept.history, snapshot)
         try:
+            # Each call checks one piece on a thread, and returns False after the last one.
             while not is_checked and await self._access.call(next, pieces, False):
                 pass
         except BadFile as error:

@@ -24,9 +24,15 @@ class Retention:
         """`recorded` is the chain's latest coverage file that can be read."""
         self.history = chain.history
         is_begun = chain.snapshots or (recorded and recorded.kept_from)
+        # Every point from here on must be restorable; None until there is a snapshot.
         self.kept_from = kept_from(chain, recorded) if is_begun else None
-        ages = recorded.ages if recorded else {} if chain.coverage else _stamped_ages(chain)
-        self._born = {index: now - age for index, age in ages.items()}
+        if recorded:
+            ages = recorded.ages
+        elif chain.coverage:
+            ages = {}  # no coverage file can be read, so the snapshots count as new
+        else:
+            ages = _stamped_ages(chain)
+        self._born = {index: now - age for index, age in ages.items()}  # by the snapshot's index
 
     def add(self, snapshot: Position, now: float) -> None:
         """Note a stored snapshot, which was taken by `now`."""
@@ -67,6 +73,7 @@ def kept_from(chain: Chain, recorded: Coverage | None) -> Position:
     first = chain.files[0].end if chain.files else chain.head
     if recorded is None or recorded.kept_from is None:
         return first
+    # If the last leader has written no coverage file, it may have let files expire unrecorded.
     may_be_outdated = all(file.end.term < chain.head.term for file in chain.coverage)
     if may_be_outdated and chain.snapshots and chain.snapshots[0].end == first:
         return max(first, recorded.kept_from)
@@ -92,25 +99,27 @@ def abandoned(chain: Chain, term: int) -> list[str]:
     return [name for name, file in unfinished if file is not None and file.end.term < term]
 
 
-def merges(chain: Chain, kept: Collection[Position], removed: Collection[File]) -> list[list[File]]:
-    """Runs of small log files to join.  None spans a snapshot, or a position in `kept`."""
-    return [group for run in _runs(chain, kept, removed) for group in _groups(chain, run)]
+def merges(
+    chain: Chain, borders: Collection[Position], left_out: Collection[File]
+) -> list[list[File]]:
+    """Runs of small log files to join.  None spans a snapshot, or one of the `borders`."""
+    return [group for run in _runs(chain, borders, left_out) for group in _groups(chain, run)]
 
 
 def _runs(
-    chain: Chain, kept: Collection[Position], removed: Collection[File]
+    chain: Chain, borders: Collection[Position], left_out: Collection[File]
 ) -> Iterator[list[File]]:
     for stretch in chain.stretches:
         ends = {chain.head, *(file.end for file in stretch.snapshots)}
         run: list[File] = []
         for log in stretch.logs:
-            if run and (log.start != run[-1].end or log.start in kept):
+            if run and (log.start != run[-1].end or log.start in borders):
                 yield run
                 run = []
             # The modification times of these files tell whether a leader's clock was right: its
             # first file, those with which retention can let the archive begin, and the last one.
             is_witness = log.start.term != log.end.term or log.end in ends
-            if log not in removed and not is_witness:
+            if log not in left_out and not is_witness:
                 run.append(log)
         yield run
 

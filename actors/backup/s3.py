@@ -99,7 +99,8 @@ class Bucket:
 
     def read(self, path: str) -> Iterator[bytes]:
         """A download that breaks continues where it stopped."""
-        offset, version, pauses = 0, None, self._pauses()
+        offset = 0  # in the file, up to which the bytes have been yielded
+        version, pauses = None, self._pauses()
         while True:
             rest = {"Range": f"bytes={offset}-"} if offset else {}
             response, began_at = self.request("get_object", path, **rest), offset
@@ -111,7 +112,8 @@ class Bucket:
                         )
                     version = response.get("ETag")
                     status = response["ResponseMetadata"]["HTTPStatusCode"]
-                    at = offset if status == HTTPStatus.PARTIAL_CONTENT else 0  # Range is ignored
+                    # A store that ignores Range begins anew, and the known bytes are skipped.
+                    at = offset if status == HTTPStatus.PARTIAL_CONTENT else 0
                     for piece in body.iter_chunks(PIECE_BYTES):
                         at += len(piece)
                         if at > offset:

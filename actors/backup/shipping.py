@@ -5,7 +5,8 @@ the history whose last position is in its own log, and ships what follows from t
 the log has moved on, it continues a history that it has found there before, with a gap and a
 snapshot.  If no history is its own, it begins one.
 
-An idle leader writes coverage files, which tell an idle cluster from a backup that has stopped.
+The *tip* is the position at which the archived files end.  An idle leader writes *coverage files*,
+which say that no entry has followed the tip, and so tell an idle cluster from a stopped backup.
 """
 
 import math
@@ -74,7 +75,16 @@ class _Round(Enum):
 
 
 class ArchiveWriter:
-    """Writes the log files, coverage files and snapshots of one leadership."""
+    """Writes the log files, coverage files and snapshots of one leadership.
+
+    The writer is attached while `unshipped.is_complete`: all entries after the tip are then in
+    memory.  `unshipped.stop()` detaches it.  The cleaner also calls that if files were lost, and it
+    happens by itself if the entries outgrow their memory.
+
+    The backup's lag counts from `status.current_at`.  A new leader assumes that its predecessor's
+    backup was current.  It goes back to the inherited time if the backup was failing already, if an
+    attempt fails, or if the archive has not become current within ATTACH_GRACE.
+    """
 
     _tasks: trio.Nursery
 
@@ -98,13 +108,17 @@ class ArchiveWriter:
         self._retention_seconds = retention_seconds
         self._resigned = resigned
         self._is_stopping = is_stopping
-        self._shipped_at = self._stored_at = -math.inf  # of the last log file; of the last file
-        self._covered = -math.inf  # steady time until which the tip was the last entry
-        self._coverage_files = 0  # of this term
-        self._inherited_at: float | None = access.reached_at  # `current_at`, until the first file
+        # Times are Trio's, except for `_covered_until`.
+        self._chain_extended_at = -math.inf  # by the last log or gap file
+        self._stored_at = -math.inf  # the same, or the time of a later coverage file
+        self._covered_until = -math.inf  # steady time until which the tip was the last entry
+        self._coverage_files = 0  # that were written in this term
+        # When the archive was last current before this leadership; None once it is current again.
+        self._inherited_current_at: float | None = access.reached_at
         self._refused_since: float | None = None  # the destination is listed, but takes no log
-        self._snapshot_after = -math.inf  # Trio's time before which a failed one is not repeated
-        self._clock_changes = source.times.clock_changes  # at the last file
+        self._snapshot_after = -math.inf  # a failed snapshot is not repeated before this time
+        # How often the wall clock had been set at the last file.  A further change is recorded.
+        self._clock_changes = source.times.clock_changes
         self._new_history = self._name_history()  # the same for all attempts to begin one
 
     async def run(self, tasks: trio.Nursery) -> None:
@@ -127,8 +141,10 @@ class ArchiveWriter:
 
     def _inherit_lag(self) -> None:
         """Count the lag from before this leadership, unless the archive has become current."""
-        if self._inherited_at is not None:
-            self._status.current_at = min(self._inherited_at, self._status.current_at or math.inf)
+        if self._inherited_current_at is not None:
+            self._status.current_at = min(
+                self._inherited_current_at, self._status.current_at or math.inf
+            )
 
     async def _ship_at_intervals(self) -> None:
         access = self._access
@@ -150,7 +166,7 @@ class ArchiveWriter:
                 if outcome is not _Round.DETACHED:
                     access.succeeded("shipping")
                     if outcome is _Round.CURRENT and self._shipment.snapshot is not None:
-                        self._status.current_at, self._inherited_at = began, None
+                        self._status.current_at, self._inherited_current_at = began, None
                         await access.note_reached(began)
             if is_last:
                 return
@@ -168,7 +184,9 @@ class ArchiveWriter:
         elif self._is_snapshot_due():
             await self._ship_snapshot()
         elif unshipped.latest.index > self._shipment.tip.index:
-            waited = trio.current_time() - self._shipped_at + POLL_INTERVAL  # at the next look
+            waited = (
+                trio.current_time() - self._chain_extended_at + POLL_INTERVAL
+            )  # at the next look
             if waited < self._access.interval and not (is_last or unshipped.is_half_full):
                 return _Round.WAITING
             await self._ship_through(unshipped.latest.index)
@@ -188,11 +206,11 @@ class ArchiveWriter:
         chains = [await self._access.read_chain(history) for history in histories]
         # After the listing: whatever an earlier leader has stored is then applied here.
         await self._source.wait_current()
-        if (
-            self._unshipped.latest.request is None
-        ):  # a member that starts is about to publish itself
+        # A position is identified by the last request, and a member that has just started may have
+        # applied none yet.
+        if self._unshipped.latest.request is None:
             await self._source.propose_no_change()
-        moved_on = []
+        moved_on = []  # this cluster's histories that can be continued only with a gap
         for chain in self._access.candidates(chains, self._unshipped):
             is_own = chain.history in self._access.own_histories
             try:
@@ -200,7 +218,7 @@ class ArchiveWriter:
                 return
             except OtherLog:
                 pass
-            except LogMovedOn:
+            except LogMovedOn:  # the log proves nothing, so only an earlier recognition counts
                 moved_on += [chain] if is_own else []
             except DestinationError:
                 await self._adopt(chain)  # so that retention makes space
@@ -237,9 +255,9 @@ class ArchiveWriter:
         self._shipment.retention = Retention(chain, recorded, now)
         own = [file.number for file in chain.coverage if file.end.term == self._shipment.term]
         self._coverage_files = max([self._coverage_files, *own])
-        if self._inherited_at is not None and chain.files:
+        if self._inherited_current_at is not None and chain.files:
             lag = self._source.unix_seconds() - chain.covered_until(chain.head) - 1
-            self._inherited_at = now - max(lag, 0.0)
+            self._inherited_current_at = now - max(lag, 0.0)
 
     async def _catch_up(self, chain: Chain) -> None:
         """Ship what follows a chain from the log on disk.  Raises OtherLog, LogMovedOn."""
@@ -323,8 +341,8 @@ class ArchiveWriter:
         path = history.path(File(kind, header.start, header.end))
         await self._access.store(path, record_frames(header, batches))
         self._continue_at(history, header.end)
-        self._status.archived_at = self._shipped_at = self._stored_at = began
-        self._covered, self._refused_since = -math.inf, None
+        self._status.archived_at = self._chain_extended_at = self._stored_at = began
+        self._covered_until, self._refused_since = -math.inf, None
 
     def _continue_at(self, history: History, tip: Position) -> None:
         status = self._status
@@ -340,7 +358,12 @@ class ArchiveWriter:
             return False
         times, now = self._source.times, trio.current_time()
         times.read_clock()
-        idle = self._stored_at - self._shipped_at if self._shipped_at > -math.inf else math.inf
+        # The pause grows with the time for which the leader has been idle.
+        idle = (
+            self._stored_at - self._chain_extended_at
+            if self._chain_extended_at > -math.inf
+            else math.inf
+        )
         pause = min(max(idle, MIN_COVERAGE_INTERVAL), MAX_COVERAGE_INTERVAL)
         is_time = now - self._stored_at >= max(pause, self._access.interval)
         return is_time or times.clock_changes != self._clock_changes
@@ -352,7 +375,7 @@ class ArchiveWriter:
         with trio.move_on_after(FAREWELL_READ if self._resigned.is_set() else math.inf):
             covered = await self._source.wait_current()
             if self._unshipped.latest.index == self._shipment.tip.index:
-                self._covered = covered
+                self._covered_until = covered
         if self._unshipped.latest.index == self._shipment.tip.index:
             began = trio.current_time()
             await self.store_coverage()
@@ -364,9 +387,10 @@ class ArchiveWriter:
         tip, kept = shipment.tip, shipment.retention
         if kept is None or kept.history != shipment.history or tip.term != shipment.term:
             return
-        excerpt = times.excerpt(tip.index, tip.index, self._covered)
+        excerpt = times.excerpt(tip.index, tip.index, self._covered_until)
         self._clock_changes = times.clock_changes
         self._coverage_files += 1
+        # The tip's time is rounded up, so only the second before it is certain.
         until = tip.time - 1 if excerpt.covered is None else times.unix_time(excerpt.covered)
         file = CoverageFile(tip, self._coverage_files, max(int(until), 0))
         frame = coverage_frame(Coverage(excerpt, kept.kept_from, kept.ages(now)))
