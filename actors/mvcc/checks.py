@@ -1,13 +1,18 @@
 """Validates KV requests before they are proposed, and estimates their cost for the quota.
 
 The order of the checks is etcd's, because a client gets only the first of several errors.
+
+Transactions are checked as plain tuples, which are faster than messages.  A `Txn` is (comparisons,
+success, failure), and an `Operation` is (kind, key, value, lease, request).  `request` is None if
+the operation has a key and no options, which is the usual case and always valid.  Otherwise it is
+the parsed message, or the `Txn` of a nested transaction.
 Source: etcd server/etcdserver/api/v3rpc/key.go, server/storage/quota.go.
 """
 
-from bisect import bisect_left, bisect_right
 from collections.abc import Iterator
 from itertools import chain, count
 
+from trioetcd.actors.mvcc.range_set import RangeSet
 from trioetcd.actors.mvcc.step_limits import SLICE_OPERATIONS, Slices
 from trioetcd.actors.mvcc.txn_request import Operation, Txn
 from trioetcd.wire.errors import (
@@ -24,6 +29,12 @@ from trioetcd.wire.errors import (
 from trioetcd.wire.pb import etcdserverpb
 
 DEFAULT_MAX_TXN_OPS = 128
+
+# The storage quota, and the bytes that a request costs of it by etcd's formula.
+DEFAULT_BYTES = 2 * 1024**3  # the quota without --quota-backend-bytes
+LEASE_BYTES = 64  # the cost of one lease
+KEY_BYTES = 256  # the cost of one revision, in addition to its key and value
+
 _ORDERS, _TARGETS = range(3), range(5)  # valid values of the enums SortOrder and SortTarget
 _NONE = etcdserverpb.RangeRequest.NONE
 _BY_KEY = etcdserverpb.RangeRequest.KEY, etcdserverpb.RangeRequest.ASCEND
@@ -68,9 +79,11 @@ class TxnFacts:
     def __init__(self) -> None:
         self.cost = 0  # of the more expensive branch; see `cost_of_put`
         self.is_read_only = True  # it has only ranges; a nested transaction counts as a write
-        self.is_serializable = True  # these ranges are
-        self.deletions = 0  # of single keys
-        self.values = 0  # that operations on single keys may return
+        self.is_serializable = True  # all its ranges are serializable
+        # The rest serves to estimate its work and the size of its response, and to check the
+        # permissions of a read.  Single keys are counted here; the caller looks up the intervals.
+        self.deletions = 0  # the number of deletions of single keys
+        self.values = 0  # the number of values that operations on single keys may return
         self.read_keys: list[bytes] = []  # single keys that it compares or reads
         self.intervals: list[Interval] = []
 
@@ -85,7 +98,7 @@ class TxnFacts:
             self.values += not request.count_only
 
     def note_deletion(self, request: etcdserverpb.DeleteRangeRequest | None) -> None:
-        """Check and add a deletion."""
+        """Check and add a deletion.  None is the deletion of one key, without options."""
         if request is None:
             self.deletions += 1
             return
@@ -100,7 +113,7 @@ class TxnFacts:
 type _Writes = list[Operation]
 """The operations of a branch that are not ranges.
 
-Here the request of a nested transaction is the _Writes of those of its branches that have any.
+For a nested transaction, `request` is here a list of _Writes, one for each branch that writes.
 """
 
 type _Count = Iterator[int]
@@ -109,28 +122,29 @@ type _Count = Iterator[int]
 
 def check_txn_incrementally(txn: Txn, max_ops: int, facts: TxnFacts) -> Slices[None]:
     """Check everything about a transaction that does not depend on the store, and fill `facts`."""
-    facts.cost, branches, _ = yield from _check_operations(txn, max_ops, facts, 0)
+    facts.cost, branches, _ = yield from _check_operations(txn, max_ops, facts, since_pause=0)
     for writes in branches:
         facts.is_read_only = False
-        is_single = len(writes) == 1 and writes[0][0] != "request_txn"
+        first_kind, _, _, _, _ = writes[0]
+        is_single = len(writes) == 1 and first_kind != "request_txn"
         if not is_single and _may_overlap(writes):
             yield from _check_overlaps(writes, count(1))
 
 
 def _check_operations(
-    txn: Txn, max_ops: int, facts: TxnFacts, checked: int
+    txn: Txn, max_ops: int, facts: TxnFacts, since_pause: int
 ) -> Slices[tuple[int, list[_Writes], int]]:
-    """Check each part alone.  `checked` is the number of parts since the last pause.
+    """Check each part alone.  `since_pause` counts the parts since the last pause, nested ones too.
 
-    Returns the higher cost of the two branches, the branches that write, and the new `checked`.
+    Returns the higher cost of the two branches, the branches that write, and `since_pause`.
     """
     comparisons, success, failure = txn
     if len(comparisons) > max_ops or len(success) > max_ops or len(failure) > max_ops:
         raise TooManyOperations
     for _, _, key, range_end, _ in comparisons:
-        checked += 1
-        if checked == SLICE_OPERATIONS:
-            checked = 0
+        since_pause += 1
+        if since_pause == SLICE_OPERATIONS:
+            since_pause = 0
             yield
         if not key:
             raise KeyNotProvided
@@ -142,9 +156,9 @@ def _check_operations(
     for operations in (success, failure) if failure else (success,):
         cost, writes = 0, []
         for operation in operations:
-            checked += 1
-            if checked == SLICE_OPERATIONS:
-                checked = 0
+            since_pause += 1
+            if since_pause == SLICE_OPERATIONS:
+                since_pause = 0
                 yield
             kind, key, value, _, request = operation
             if kind == "request_range":
@@ -164,12 +178,13 @@ def _check_operations(
             elif kind == "request_delete_range":
                 facts.note_deletion(request)
             elif kind == "request_txn":
+                # As in etcd's checkTxnRequest, the longest of the three lists uses up the limit.
                 nested_max = max_ops - max(map(len, txn))
-                more, nested, checked = yield from _check_operations(
-                    request, nested_max, facts, checked
+                more, nested, since_pause = yield from _check_operations(
+                    request, nested_max, facts, since_pause
                 )
                 cost += more
-                operation = kind, b"", b"", 0, nested
+                operation = kind, b"", b"", 0, nested  # its writes, in place of its Txn
             else:
                 raise KeyNotFound  # what etcd answers to an empty operation
             writes.append(operation)
@@ -177,7 +192,7 @@ def _check_operations(
             branches.append(writes)
         if cost > highest_cost:
             highest_cost = cost
-    return highest_cost, branches, checked
+    return highest_cost, branches, since_pause
 
 
 def _may_overlap(writes: _Writes) -> bool:
@@ -185,32 +200,7 @@ def _may_overlap(writes: _Writes) -> bool:
     return len({key for _, key, _, _, request in writes if request is None}) < len(writes)
 
 
-class RangeSet:
-    """A union of key ranges, as the sorted list of their alternating starts and stops."""
-
-    def __init__(self) -> None:
-        self._edges: list[tuple[bool, bytes]] = []  # (True, b"") is after all keys
-
-    def add(self, start: bytes, stop: bytes | None) -> None:
-        """Add [start, stop), which must not be empty.  None is the end of the key space."""
-        low, high = (False, start), (stop is None, stop or b"")
-        first, last = bisect_left(self._edges, low), bisect_right(self._edges, high)
-        # An edge at an odd position lies within a range, which then includes it.
-        self._edges[first:last] = [edge for edge, at in ((low, first), (high, last)) if at % 2 == 0]
-
-    def __len__(self) -> int:
-        return len(self._edges) // 2
-
-    def __contains__(self, key: bytes) -> bool:
-        return bisect_right(self._edges, (False, key)) % 2 == 1
-
-    def __iter__(self) -> Iterator[tuple[bytes, bytes | None]]:
-        edges = self._edges
-        for (_, start), (is_open, stop) in zip(edges[::2], edges[1::2], strict=True):
-            yield start, None if is_open else stop
-
-
-def _check_overlaps(writes: _Writes, checked: _Count) -> Slices[tuple[set[bytes], RangeSet]]:
+def _check_overlaps(writes: _Writes, numbers: _Count) -> Slices[tuple[set[bytes], RangeSet]]:
     """Refuse two puts to one key, and a put to a key that a deletion covers.
 
     The branches of a nested transaction exclude each other and may have keys in common.  Returns
@@ -221,7 +211,7 @@ def _check_overlaps(writes: _Writes, checked: _Count) -> Slices[tuple[set[bytes]
     own: set[bytes] = set()  # puts of this transaction, without nested ones
     transactions = []
     for kind, key, _, _, request in writes:
-        if not next(checked) % SLICE_OPERATIONS:
+        if not next(numbers) % SLICE_OPERATIONS:
             yield
         if kind == "request_put":
             if key in own:
@@ -238,7 +228,7 @@ def _check_overlaps(writes: _Writes, checked: _Count) -> Slices[tuple[set[bytes]
     for branches in transactions:
         nested = []
         for branch in branches:
-            nested.append((yield from _check_overlaps(branch, checked)))
+            nested.append((yield from _check_overlaps(branch, numbers)))
             yield from _refuse_shared_keys(nested[-1][0], puts, deleted)
         # The smaller set goes into the larger one, so nesting does not copy keys repeatedly.
         for more_puts, more_deleted in nested:
@@ -248,7 +238,7 @@ def _check_overlaps(writes: _Writes, checked: _Count) -> Slices[tuple[set[bytes]
             if len(more_deleted) > len(deleted):
                 deleted, more_deleted = more_deleted, deleted
             for start, stop in more_deleted:
-                if not next(checked) % SLICE_OPERATIONS:
+                if not next(numbers) % SLICE_OPERATIONS:
                     yield
                 deleted.add(start, stop)
     yield from _refuse_shared_keys(own, puts, deleted)
@@ -284,13 +274,6 @@ def has_filters(request: etcdserverpb.RangeRequest) -> bool:
         or request.min_create_revision
         or request.max_create_revision
     )
-
-
-# -- The backend bytes that a request costs, by etcd's formula
-
-LEASE_BYTES = 64  # of one lease
-KEY_BYTES = 256  # of one revision, in addition to its key and value
-DEFAULT_BYTES = 2 * 1024**3
 
 
 def cost_of_put(request: etcdserverpb.PutRequest) -> int:

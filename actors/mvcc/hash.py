@@ -117,6 +117,7 @@ class KVHash:
         for row in rows:
             main, _, sub = parse_row_key(row[0])
             entry = at(key_of(row[1]), revision)
+            # The entry is (main, seal, is_deletion) of the revision that the key shows.
             if entry is not None and (entry[0], sub_of(entry[1])) == (main, sub):
                 survivors.append(row)
         return survivors

@@ -82,7 +82,8 @@ class KeyIndex:
         self._dead = KeySet()
         self._created = _Journal()
         self._deleted = _Journal()
-        self.sizes = RevisionSizes()  # the store reports those above 1
+        # The number of rows of each revision.  It is 1 unless the store sets another number.
+        self.sizes = RevisionSizes()
         self.page_counts = PageCounts()
         self.last = 0  # main revision of the last change
         # The newest record of a key, or None; bound, because every request calls it.
@@ -146,15 +147,17 @@ class KeyIndex:
         newest, past, sizes = self._newest, self._past, self.sizes
         main = self.last
         for key, record in rows:
+            # Count each revision's rows from sub-revision 0 on, up to the first that is missing.
             sub = sub_of(record[1])
             if record[0] != main:
-                if record[0] != main + 1:
+                if record[0] != main + 1:  # a whole revision is missing
                     sizes.begin_at(record[0])
                 main = record[0]
                 if sub:
                     sizes.set(main, 0)
             elif sub == sizes.get(main):
                 sizes.set(main, sub + 1)
+            # Then do what `put` and `delete` do, except for the sets that `sort_keys` fills.
             old = newest.setdefault(key, record)
             was_alive = False
             if old is not record:

@@ -5,6 +5,9 @@ and a length.  So a range is a search in the index and a join of bytes.  Rows ar
 sorting, filters and `keys_only`.  Of keys that have not changed since the range's revision, the
 index knows all but the values: it answers `keys_only`, sorts a short range, and rules out rows that
 a filter or a sorted limit would drop.
+
+A `Record` of the index is (mod revision, seal, create revision, version) of a key's newest
+revision.  An *entry* is any tuple that begins with the first two, which is enough to read a row.
 Source: etcd server/etcdserver/txn/range.go.
 """
 
@@ -143,6 +146,11 @@ class RangeCursor:
     gone), the owner must call `close`. Invariant: an open cursor has exactly one pin, and a closed
     one has none.
 
+    A response has the number of all keys in the range, whatever its limit.  The index counts them
+    as of now.  For an older revision the cursor corrects that count, in slices, by the *turnover*:
+    the creations and deletions of any keys since then.  If the range has fewer keys than that, the
+    cursor instead counts them while it reads the range to its end.
+
     The store may change between steps.  If a snapshot from the leader replaces the store, the new
     one has the cursor's rows as well, unless it was compacted further.  `step` raises Compacted
     then.
@@ -173,27 +181,28 @@ class RangeCursor:
         self._single, self._start, self._stop = plan.single, plan.start, plan.stop
         self._count_only = plan.count_only
         self._response = _ResponseBody(plan, store)
-        # If the index counts the keys, the range need not be read to its end. That costs the
-        # turnover since the revision, so a range with fewer keys is read instead.
         turnover = index.turnover(self.revision)
-        self._counted = self._single is None and (
+        self._index_counts = self._single is None and (
             not turnover or turnover < index.count_all(self._start, self._stop)
         )
-        self._count = index.count(self._start, self._stop) if self._counted else 0
-        self._uncounted = turnover if self._counted else 0  # turnover that `_count` still includes
-        self._saves_count = turnover > SLICE_KEYS and plan.is_page  # for the client's next page
-        self._next_page = b""  # where that page starts
+        self._count = index.count(self._start, self._stop) if self._index_counts else 0
+        self._turnover_left = turnover if self._index_counts else 0  # to correct `_count` by
+        # A client that lists page by page would pay for a long correction with each page.  So the
+        # count of the remaining keys is saved under the start of the next page.
+        self._saves_count = turnover > SLICE_KEYS and plan.is_page
+        self._next_page = b""  # where that page starts; empty until this page is full
         if self._saves_count:
             known = index.page_counts.get(self.revision, self._start, self._stop)
             if known is not None:
-                self._counted, self._count, self._uncounted = True, known, 0
-        if self._uncounted:
+                self._index_counts, self._count, self._turnover_left = True, known, 0
+        if self._turnover_left:
             self._growth = index.growth(self._start, self._stop, self.revision, SLICE_KEYS)
-        # The last keys at the revision are among so many of the present ones.
+        # A descending range with a limit skips to its last keys.  At the revision, these were among
+        # the last `limit + turnover` of the present ones.
         if plan.wants_last_keys and (last := plan.limit + turnover) < self._count:
             self._start = index.key_before(self._stop, last)
         self._skipped = 0  # keys that were examined, and not alive at the revision
-        self._unread: Sequence[tuple[int, ...]] = ()  # found, but too large for the last step
+        self._unread: Sequence[tuple[int, ...]] = ()  # entries that were found, and not read yet
         self._is_searched = False  # all keys of the range have been found
         self._pin: Pin | None = None  # held between steps; a range that is read at once has none
         only_if_short = reading is Reading.AT_ONCE_IF_SHORT
@@ -245,9 +254,9 @@ class RangeCursor:
         """Upper bound of the keys to be read.  It tells whether one step is enough."""
         if self._single is not None:
             return 1
-        if self._counted:
+        if self._index_counts:
             rows = 0 if self._count_only else min(self._count, self._response.remaining)
-            return rows + self._uncounted
+            return rows + self._turnover_left
         return self._index.count_all(self._start, self._stop)
 
     def step(self, keys: int = SLICE_KEYS) -> bool:
@@ -276,12 +285,12 @@ class RangeCursor:
             raise Compacted
         if self._single is not None:
             return self._read_key(self._single)
-        if self._uncounted:
+        if self._turnover_left:
             self._count -= next(self._growth, 0)
-            self._uncounted = max(0, self._uncounted - SLICE_KEYS)
-            if self._uncounted:
+            self._turnover_left = max(0, self._turnover_left - SLICE_KEYS)
+            if self._turnover_left:
                 return True
-        if self._counted and (self._count_only or not self._count):
+        if self._index_counts and (self._count_only or not self._count):
             return self._finish()
         if not self._unread and not self._is_searched:
             self._search(keys)
@@ -289,14 +298,14 @@ class RangeCursor:
             self._unread = self._unread[self._add_rows(self._unread) :]
             if self._unread:
                 return True
-        if self._is_searched or (self._counted and self._response.is_full):
+        if self._is_searched or (self._index_counts and self._response.is_full):
             return self._finish()
         return True
 
     def _search(self, keys: int) -> None:
-        """Find the revisions of the next `keys` keys."""
+        """Find the entries of the next `keys` keys, and leave in `_unread` those to be read."""
         response, index = self._response, self._index
-        if self._counted:
+        if self._index_counts:
             keys = min(keys, response.remaining + self._skipped)
         is_current = index.last <= self.revision
         if is_current:
@@ -307,7 +316,7 @@ class RangeCursor:
         if is_current or _are_unchanged(index, examined, records, self.revision):
             found = len(examined)
             if not self._count_only:
-                is_whole = self._counted and found == self._count
+                is_whole = self._index_counts and found == self._count
                 self._unread = response.add_from_index(examined, records, is_whole)
         else:
             entries = revisions_at(index, self.revision, examined)
@@ -318,7 +327,7 @@ class RangeCursor:
         if self._saves_count and 0 < wanted <= found:
             alive = (key for key in examined if index.at(key, self.revision))
             self._next_page = next(islice(alive, wanted - 1, None)) + b"\0"
-        if not self._counted:
+        if not self._index_counts:
             self._count += found
         if len(examined) < keys:
             self._is_searched = True
@@ -354,6 +363,7 @@ class RangeCursor:
         return read_rows(self._rows, entries, max_bytes)
 
     def _finish(self) -> bool:
+        """Complete the response.  Like `step`, it returns True if sorting needs another step."""
         count = self._count
         if self._response.finish(0 if self._count_only else count):
             self._is_searched = True
@@ -402,14 +412,16 @@ class _ResponseBody:
         `is_whole` says that the range has no other keys.
         """
         plan, store = self._plan, self._store
+        # First drop the keys that cannot be in the response, by filter, order or limit.
         if plan.filter is not None or (plan.sort_key is not None and plan.max_rows == NO_LIMIT):
             chosen = _candidates(plan, keys, records)
-            if is_whole and plan.sort_target != _VALUE:  # no row has to be parsed
+            if is_whole and plan.sort_target != _VALUE:  # the index has filtered and sorted all
                 self._filter = self._sort_key = None
                 self._has_more, chosen = len(chosen) > plan.limit, chosen[: plan.limit]
             keys, records = [keys[at] for at in chosen], [records[at] for at in chosen]
         elif len(keys) > (remaining := plan.max_rows - self.matched):
             keys, records = keys[:remaining], records[:remaining]
+        # Then build the rows of `keys_only` from the index, if it has all that they need.
         if not (plan.keys_only and keys) or plan.sort_target == _VALUE:
             return records
         lease_of = _no_lease if store.follows_3_7 else store.current_lease

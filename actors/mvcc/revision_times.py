@@ -174,20 +174,24 @@ class Timeline:
 
 def shown_at(settings: list[Setting], unix_seconds: float, end: float) -> Iterator[float]:
     """The steady times before `end` at which a wall clock showed a time, or jumped over it."""
-    before = math.inf
+    previous_offset = math.inf
     for (since, offset), (until, _) in pairwise([*settings, (end, 0.0)]):
         if since <= unix_seconds - offset < until:
             yield unix_seconds - offset
-        elif since + before <= unix_seconds < since + offset:
-            yield math.nextafter(since, -math.inf)
-        before = offset
+        elif since + previous_offset <= unix_seconds < since + offset:
+            yield math.nextafter(since, -math.inf)  # the last moment before the jump
+        previous_offset = offset
 
 
 class RevisionTimes(Timeline):
     """The times at which this member applied entries, since it caught up with its cluster.
 
     They are the times of the commits only while the member keeps up with a leader, which its owner
-    reports with `confirm` and `doubt`.
+    reports with `confirm` and `doubt`.  Without a confirmation for `patience` seconds, the record
+    ends at `confirmed`.
+
+    Two rules bound the memory.  Changes within FINE_SECONDS *share* a mark, which moves to the last
+    of them.  And only the latest marks stay so *fine*; older ones are thinned out to one a second.
     """
 
     def __init__(
@@ -197,8 +201,8 @@ class RevisionTimes(Timeline):
         self._steady_seconds = steady_seconds
         self._unix_seconds = unix_seconds
         self._member_id = member_id
-        self._shared_until = -math.inf  # earlier changes move the last mark
-        self._fine_from = 1  # position; the first mark is never thinned out
+        self._shared_until = -math.inf  # changes before this steady time share the last mark
+        self._fine_from = 1  # the position of the first fine mark; mark 0 is never thinned out
         self.clock_changes = 0  # how often the wall clock was set
         self.patience = math.inf  # seconds for which marks count without a confirmation
         self.begin(0, 0)
@@ -221,6 +225,7 @@ class RevisionTimes(Timeline):
         self._gaps.clear()
         self._restart_at(0, index, revision)
         self.confirmed = self._times[0]  # steady time up to which no commit was missed
+        # Names this record, so that an archive can tell which excerpts have the same steady clock.
         self._run = f"{self._member_id:x}-{self._times[0]:.6f}-{self.known_since:.6f}"
 
     def _restart_at(self, position: int, index: int, revision: int) -> None:
@@ -243,7 +248,8 @@ class RevisionTimes(Timeline):
     def doubt(self, since: float) -> None:
         """Make a gap of the marks from a steady time on: the member has caught up only now."""
         position = bisect_left(self._times, since)
-        if position < len(self._times) > 1:
+        if position < len(self._times) > 1:  # there are such marks, and more than the initial one
+            # The new gap absorbs those that it touches.  It needs a mark before it.
             earlier = [gap for gap in self._gaps if gap.until < since]
             since = min([since, *(gap.since for gap in self._gaps[len(earlier) :])])
             self._restart_at(position, self._indexes[-1], self._revisions[-1])
@@ -282,6 +288,7 @@ class RevisionTimes(Timeline):
         return super().time_of_change(revision)
 
     def _present(self) -> float:
+        """Return the steady time, and move the record's end as far as no commit can be missing."""
         now = max(self.read_clock(), self._times[-1])
         self._end = self.confirmed if self.is_late else now + STEP_SECONDS
         return now
@@ -291,6 +298,7 @@ class RevisionTimes(Timeline):
         following, fraction = bisect_right(self._times, moment), self.unix_time(moment) % 1
         if 0 < following < self._fine_from and FINE_SECONDS < fraction < 1 - FINE_SECONDS:
             second, mark = moment - fraction, self._times[following]
+            # The next mark is in the same second, and stands for more than one entry.
             if mark < second + 1 and self._indexes[following] > self._indexes[following - 1] + 1:
                 return Bounds(self.bounds(second).before, self.bounds(second + 1).after)
         return self.bounds(moment)
@@ -315,6 +323,7 @@ class RevisionTimes(Timeline):
         return Excerpt(self._run, after, through, began, ended, now, marks, settings, gaps, until)
 
     def _applied_at(self, index: int) -> float | None:
+        """The steady time of an entry; None if it is outside of the record, or in a gap."""
         position = bisect_left(self._indexes, index)
         if not 0 < position < len(self._times):
             return None
@@ -326,6 +335,7 @@ class RevisionTimes(Timeline):
         start, end = self._fine_from, self._fine_from + FINE_MARKS
         times, offset = self._times, self._settings[-1].offset
         borders = {gap.until for gap in self._gaps}
+        # The last mark of each second stays, and so do the marks on both sides of a gap.
         kept = [
             at
             for at in range(start, end)
@@ -350,7 +360,7 @@ class Excerpt(NamedTuple):
     through: int
     began: float | None  # when the entry at `after` was committed, if the member knows it
     ended: float | None  # the same for `through`
-    taken: float
+    taken: float  # when the excerpt was made
     marks: list[Mark]
     settings: list[Setting]
     gaps: list[Gap] | None = None  # None from release 0.3.0, which noted none

@@ -103,7 +103,9 @@ def scan_events(
             raise rows.wrong_row()
         events.append(Event(main, sub, key, keyvalue, is_deletion))
     is_cut = may_be_cut(found, limit, max_bytes)
-    positions = [event[:2] for event in events]
+    # The rows must ascend within [start, stop), and include all that the index has counted in the
+    # part that was scanned.
+    positions = [event[:2] for event in events]  # (main, sub)
     end = max(positions, default=start) if is_cut else min(stop, (index.last + 1, 0))
     order = [(event.main, event.sub, event.dead) for event in events]
     in_order = not order or all(map(lt, [start, *order], [*order, stop], strict=False))

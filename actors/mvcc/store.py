@@ -9,6 +9,14 @@ slices, with reads in between.  The work writes to the index and to the rows at 
 the current one.  Readers do not see its changes, because they read at `revision`, which advances
 only at the end (`begin_unpublished`, `publish`).
 
+A revision is (main, sub): main counts the transactions that changed something, and sub the changes
+within one.  The index has a *record* of each key's newest revision, a plain tuple for speed:
+
+    record[0]  main    record[1]  seal    record[2]  create revision    record[3]  version
+
+Version 0 means that the key is deleted.  The seal has sub in its high bits, and below it the CRC of
+the row, with which each read is checked.
+
 Transactions are in `txn.py`, which calls the methods of this store.
 Source: etcd server/storage/mvcc/kvstore.go, kvstore_txn.go.
 """
@@ -68,6 +76,7 @@ from trioetcd.wire.support.crc import crc32c
 from trioetcd.wire.support.log import Log
 
 type Answer = tuple[int, bytes]
+"""The revision for the response's header, and the response without that header."""
 
 DELETED_KEYS = 500  # deleted in one step: a few milliseconds
 
@@ -101,6 +110,8 @@ class Store:
         """`follows_3_7`: respond as etcd 3.7 does, where it differs; the data are the same."""
         self.backend = backend
         self.leases = leases
+        # Gives the lease in a live key's row without reading the row.  It is None if the database
+        # has a key whose lease does not exist, since the lease table does not know of that key.
         self.current_lease: Callable[[bytes], int] | None = leases.lease_of
         self.change_feed = feed or ChangeFeed()
         self.pins = Pins()
@@ -562,7 +573,8 @@ def read_state(
     newest = FIRST_REVISION
     while not scan.is_done and (some := scan.page(RESTORED_ROWS)):
         found.index.restore(_parse_rows(some, found.leased), found.compact_revision)
-        newest = parse_row_key(some[-1][0])[0]
+        last_row_key, _ = some[-1]
+        newest, _, _ = parse_row_key(last_row_key)
         count += len(some)
         if log is not None and count % LOGGED_ROWS < len(some):
             log.info("restoring the key index", rows=count, revision=newest)
@@ -570,7 +582,7 @@ def read_state(
     yield from found.index.sort_keys(ends_at_once=at_startup)
     # After a compaction, the newest row may be older than the store's revision.
     found.revision = max(newest, found.compact_revision, FIRST_REVISION)
-    if found.revision != found.index.last:
+    if found.revision != found.index.last:  # the last revision has no rows that could be counted
         found.index.sizes.begin_at(found.revision + 1)
     return found
 

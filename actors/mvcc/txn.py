@@ -12,6 +12,14 @@ store between its slices, and readers do not see its changes before its end
 
 The index does not know the sizes of values.  So a transaction also becomes long if its second pass
 reads more bytes than a step may.  That pass begins again then, unless it has written already.
+
+For speed, these are plain tuples:
+
+    Txn         (comparisons, success, failure)
+    Comparison  (result, target, key, range_end, the value that the target is compared with)
+    Operation   (kind, key, value, lease, request); `request` is None without options, else the
+                parsed message, which then has the value and the lease, or a nested Txn
+    Record      (mod revision, seal, create revision, version) of a key; version 0 is a deletion
 Source: etcd server/etcdserver/txn/txn.go.
 """
 
@@ -153,7 +161,7 @@ class TxnRun:
                 nested = yield from self.choose(request)
                 _, nested_operations = nested
                 self._charge(len(nested_operations))
-                operation = kind, b"", b"", 0, nested
+                operation = kind, b"", b"", 0, nested  # its Path, in place of its Txn
             elif refusal := self._check(kind, request):
                 self.refusals.append(refusal)
             chosen.append(operation)
@@ -194,6 +202,7 @@ class TxnRun:
         return None
 
     def _charge(self, keys: int) -> None:
+        """Count keys that will be read, and become long if they are too many for a step."""
         self._keys += keys
         if self._keys > self._store.step_keys:
             self.is_long = True
@@ -305,6 +314,7 @@ class TxnRun:
             else:  # an empty RequestOp, which is refused before it is proposed
                 pieces.append(b"\x1a\x00")
                 continue
+            # As in etcd, responses have the new revision from the transaction's first change on.
             revision = store.revision + 1 if store.changes and source is store else source.revision
             if revision != header_at:
                 number = encode(revision)

@@ -19,7 +19,7 @@ from enum import Enum
 
 from sortedcontainers import SortedSet
 
-from trioetcd.actors.mvcc.checks import RangeSet
+from trioetcd.actors.mvcc.range_set import RangeSet
 from trioetcd.actors.mvcc.ranges import bounds
 from trioetcd.actors.mvcc.txn import holds_for_row
 from trioetcd.wire.pb import etcdserverpb, mvccpb
