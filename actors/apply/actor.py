@@ -243,7 +243,12 @@ async def run_mvcc(
 
 
 class _Mvcc:
-    """The running actor."""
+    """The running actor.
+
+    Invariant: `_rows.is_whole` is False from the first change of a slice until `_report` has set
+    the applied index. The backend commits only while it is True, so a database never has a part of
+    an entry, or an entry beyond its applied index.
+    """
 
     def __init__(
         self,
@@ -273,6 +278,7 @@ class _Mvcc:
         )
         # Restored members recognize each other by the checksums of their rows (`Origin.seed`), also
         # after a restart.  So a compaction that the restore has left waits for a leader's entry.
+        # `_restored_index` is the applied index until then, and None on any other member.
         is_restored = self._rows.applied_term == FIRST_TERM
         self._restored_index = self._rows.applied_index if is_restored else None
         self._compact_at = -math.inf  # the earliest time for the next step of a compaction
@@ -338,7 +344,7 @@ class _Mvcc:
         apply = self._applier.apply
         changes: list[tuple[int, AnyConfChange]] = []
         results: Results = []
-        others = 0  # entries that are no requests
+        non_requests = 0  # empty entries and changes of configuration
         is_too_long = False
         self._rows.is_whole = False
         began = self._now()
@@ -347,22 +353,22 @@ class _Mvcc:
                 if results and self._rows.pending_bytes > max_bytes:
                     break
                 if entry.type:
-                    others += 1
+                    non_requests += 1
                     result = self._change_configuration(entry, changes)
                 elif data := entry.data:
                     result = apply(data, entry.index)
                 else:
-                    others += 1
+                    non_requests += 1
                     result = 0, b""  # a new leader's empty entry
                 results.append(result)
-                if isinstance(result, tuple):
+                if isinstance(result, tuple):  # (revision, response), and not an error
                     max_bytes -= len(result[1])
         except NeedsIncrementalRun:
             is_too_long = True  # that entry has changed nothing
         count = len(results)
         if count:
             del self._entries[:count]
-            self._report(entries[:count], results, tuple(changes), count - others, began)
+            self._report(entries[:count], results, tuple(changes), count - non_requests, began)
             self._long_steps.ended("entries", began)
         else:
             self._rows.is_whole = True

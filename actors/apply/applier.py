@@ -3,6 +3,10 @@
 Every member applies the same entries in the same order. So nothing here may depend on anything but
 the entry and the state: no clock, no random numbers, no setting that may differ between members.
 The database's quota is therefore checked before an entry is proposed, not here.
+
+An entry is an InternalRaftRequest, and `number` is the field that holds its request. Frequent
+requests are located in the entry's bytes, and not parsed. Each method returns an `Answer`: the
+store's revision, and the response without its header.
 Source: etcd server/etcdserver/apply (uber_applier, backend, capped, corrupt).
 """
 
@@ -97,7 +101,7 @@ class Applier:
         # Whether a client of this member may wait for the result of an entry.
         self.is_awaited: Callable[[bytes], bool] = lambda _: True
         self._auth_applied = auth_applied
-        self._apply: dict[int, Callable[[bytes], tuple[int, bytes]]] = {
+        self._apply: dict[int, Callable[[bytes], Answer]] = {
             FIELDS[name]: step
             for name, step in {
                 "range": self._range,
@@ -113,7 +117,7 @@ class Applier:
             }.items()
         }
         # Used instead while authentication is on: they check the user's permissions, too.
-        self._apply_for: dict[int, Callable[[bytes, Principal], tuple[int, bytes]]] = {
+        self._apply_for: dict[int, Callable[[bytes, Principal], Answer]] = {
             FIELDS[name]: checked
             for name, checked in {
                 "range": self._range_for,
@@ -151,7 +155,7 @@ class Applier:
         self.times.count(number)
         return answer
 
-    def finish(self, data: bytes, work: Slices[tuple[int, bytes]]) -> Slices[Result]:
+    def finish(self, data: bytes, work: Slices[Answer]) -> Slices[Result]:
         """Apply in slices an entry for which `apply` has raised NeedsIncrementalRun.
 
         Between the slices no other entry may be applied, and nothing committed.
@@ -208,18 +212,19 @@ class Applier:
         self.times.v2_requests += 1
         return self.store.revision, b""
 
-    def _put(self, data: bytes, start: int, end: int) -> tuple[int, bytes]:
+    def _put(self, data: bytes, start: int, end: int) -> Answer:
         """Apply the PutRequest data[start:end]."""
         user = self._author_of(data, end) if self.auth.enabled else None
         if self.alarms.active:
             self._refuse_write(grows=True)
-        found = find_put(data, start, end)
+        found = find_put(data, start, end)  # None unless it is a plain put, without options
         if found is None:
             request = etcdserverpb.PutRequest.FromString(data[start:end])
             if user is not None:
                 self.checks.put(user, request)
             return self._do_put(request)
         key_end, value_start, value_end, lease = found
+        # The key of a plain put follows a tag and a length of one byte each.
         key, value = data[start + 2 : key_end], data[value_start:value_end]
         if user is not None:
             self.auth.require_write(user, key)
@@ -242,17 +247,17 @@ class Applier:
             return self.quotas.write(operation, partial(self.store.apply_delete_range, request))
         return self.store.apply_delete_range(request)
 
-    def _range(self, payload: bytes) -> tuple[int, bytes]:
+    def _range(self, payload: bytes) -> Answer:
         return self.store.apply_range(etcdserverpb.RangeRequest.FromString(payload))
 
-    def _delete_range(self, payload: bytes) -> tuple[int, bytes]:
+    def _delete_range(self, payload: bytes) -> Answer:
         self._refuse_write()
         return self._do_delete_range(etcdserverpb.DeleteRangeRequest.FromString(payload))
 
-    def _txn(self, data: bytes, start: int, end: int) -> tuple[int, bytes]:
+    def _txn(self, data: bytes, start: int, end: int) -> Answer:
         """Apply the TxnRequest data[start:end]."""
         user = self._author_of(data, end) if self.auth.enabled else None
-        own = self.checked_txns.take(data)
+        own = self.checked_txns.take(data)  # not None if this member has validated and proposed it
         txn = (
             own
             or decode_txn(data[start:end])
@@ -268,13 +273,13 @@ class Applier:
         work = self.quotas.apply_txn(run, txn) if self.quotas.active else run.apply(txn)
         return self.store.in_one_step(work)
 
-    def _compaction(self, payload: bytes) -> tuple[int, bytes]:
+    def _compaction(self, payload: bytes) -> Answer:
         self._refuse_write()
         answer = self.store.apply_compaction(etcdserverpb.CompactionRequest.FromString(payload))
         self.authors.compact(self.store.compact_revision)
         return answer
 
-    def _lease_grant(self, payload: bytes) -> tuple[int, bytes]:
+    def _lease_grant(self, payload: bytes) -> Answer:
         self._refuse_write(grows=True)
         request = etcdserverpb.LeaseGrantRequest.FromString(payload)
         ttl = self.leases.grant(request.ID, request.TTL)
@@ -282,17 +287,17 @@ class Applier:
         body = b"\x10" + encode_signed(request.ID) + b"\x18" + encode(ttl)
         return self.store.revision, body
 
-    def _lease_revoke(self, payload: bytes) -> tuple[int, bytes]:
+    def _lease_revoke(self, payload: bytes) -> Answer:
         self._refuse_write()
         return self._revoke(etcdserverpb.LeaseRevokeRequest.FromString(payload).ID)
 
-    def _lease_checkpoint(self, payload: bytes) -> tuple[int, bytes]:
+    def _lease_checkpoint(self, payload: bytes) -> Answer:
         request = etcdserverpb.LeaseCheckpointRequest.FromString(payload)
         for checkpoint in request.checkpoints:
             self.leases.checkpoint(checkpoint.ID, checkpoint.remaining_TTL)
         return self.store.revision, b""
 
-    def _alarm(self, payload: bytes) -> tuple[int, bytes]:
+    def _alarm(self, payload: bytes) -> Answer:
         request = etcdserverpb.AlarmRequest.FromString(payload)
         rows: list[bytes] = []
         if request.action == _GET:
@@ -305,17 +310,17 @@ class Applier:
         # AlarmResponse: alarms = 2.
         return self.store.revision, b"".join(b"\x12" + encode(len(row)) + row for row in rows)
 
-    def _cluster_version_set(self, payload: bytes) -> tuple[int, bytes]:
+    def _cluster_version_set(self, payload: bytes) -> Answer:
         request = membershippb.ClusterVersionSetRequest.FromString(payload)
         self.members.set_version(request.ver)
         return self.store.revision, b""
 
-    def _downgrade(self, payload: bytes) -> tuple[int, bytes]:
+    def _downgrade(self, payload: bytes) -> Answer:
         request = membershippb.DowngradeInfoSetRequest.FromString(payload)
         self.members.set_downgrade(request.ver if request.enabled else "")
         return self.store.revision, b""
 
-    def _member_attributes(self, payload: bytes) -> tuple[int, bytes]:
+    def _member_attributes(self, payload: bytes) -> Answer:
         request = parse(membershippb.ClusterMemberAttrSetRequest, payload)
         attributes = request.member_attributes
         self.members.update_attributes(
@@ -325,30 +330,30 @@ class Applier:
 
     # The same for a named user. Alarms are checked first, because they apply to all users.
 
-    def _range_for(self, payload: bytes, user: Principal) -> tuple[int, bytes]:
+    def _range_for(self, payload: bytes, user: Principal) -> Answer:
         request = etcdserverpb.RangeRequest.FromString(payload)
         self.checks.range(user, request)
         return self.store.apply_range(request)
 
-    def _delete_range_for(self, payload: bytes, user: Principal) -> tuple[int, bytes]:
+    def _delete_range_for(self, payload: bytes, user: Principal) -> Answer:
         self._refuse_write()
         request = etcdserverpb.DeleteRangeRequest.FromString(payload)
         self.checks.delete_range(user, request)
         return self._do_delete_range(request)
 
-    def _lease_revoke_for(self, payload: bytes, user: Principal) -> tuple[int, bytes]:
+    def _lease_revoke_for(self, payload: bytes, user: Principal) -> Answer:
         self._refuse_write()
         lease = etcdserverpb.LeaseRevokeRequest.FromString(payload).ID
         self.checks.lease_write(user, lease)
         return self._revoke(lease)
 
-    def _revoke(self, lease_id: LeaseID) -> tuple[int, bytes]:
+    def _revoke(self, lease_id: LeaseID) -> Answer:
         if self.quotas.active:
             keys = self.leases.unordered_keys_of(lease_id)
             return self.quotas.delete_keys(keys, partial(self._do_revoke, lease_id))
         return self._do_revoke(lease_id)
 
-    def _do_revoke(self, lease_id: LeaseID) -> tuple[int, bytes]:
+    def _do_revoke(self, lease_id: LeaseID) -> Answer:
         keys = self.leases.unordered_keys_of(lease_id)
         if keys:
             self.authors.note_lease_end(self.store.revision + 1, lease_id)
@@ -357,13 +362,14 @@ class Applier:
         self.store.delete_keys(self.leases.revoke(lease_id))
         return self.store.revision, b""
 
-    def _revoke_in_slices(self, lease_id: LeaseID, keys: list[bytes]) -> Slices[tuple[int, bytes]]:
+    def _revoke_in_slices(self, lease_id: LeaseID, keys: list[bytes]) -> Slices[Answer]:
         yield from self.store.delete_keys_incrementally(keys)
         self.leases.remove(lease_id)
         self.store.publish()
         return self.store.revision, b""
 
     def _has_rules_of_3_5(self) -> bool:
+        """Whether the cluster may have members of etcd 3.5 or older, whose results must be ours."""
         return has_rules_of_3_5(self.members.version)
 
     def _refuse_write(self, *, grows: bool = False) -> None:

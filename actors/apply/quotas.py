@@ -5,6 +5,10 @@ when a database is loaded, and then follows each write: the write's net effect i
 changes anything, checked against the limits, and added to the use once the write is complete.
 A key counts for every quota whose prefix it has.  A write to other keys costs one binary search for
 each key, and is then applied as if there were no quotas.
+
+A write is given as a list of `Operation`s: (kind, key, value, lease, request).  `request` is None
+without options, and otherwise the parsed message.  For a nested transaction it is a *path*: the
+result of its comparisons, and the operations of the branch that is taken.
 """
 
 from bisect import bisect_left, bisect_right, insort
@@ -12,8 +16,8 @@ from collections.abc import Callable, Iterable
 
 from trioetcd.actors.backend.backend import Backend
 from trioetcd.actors.backend.buckets import ALARM, QUOTA_ROW
-from trioetcd.actors.mvcc.checks import RangeSet
 from trioetcd.actors.mvcc.index import KeyIndex
+from trioetcd.actors.mvcc.range_set import RangeSet
 from trioetcd.actors.mvcc.ranges import bounds
 from trioetcd.actors.mvcc.row_reads import read_row
 from trioetcd.actors.mvcc.rows import parse_row
@@ -85,7 +89,7 @@ class PrefixQuotas:
         store, prefix = self._store, request.prefix
         if prefix not in self._limits:
             tally = _Tally(store.backend, store.index, Prefixes([prefix]))
-            yield from tally.count_range(*_range_of(prefix), 1)
+            yield from tally.count_range(*_range_of(prefix), sign=1)
             self._add(tally.use)
             self.prefixes.add(prefix)
         self._limits[prefix] = request
@@ -139,16 +143,20 @@ class PrefixQuotas:
     def delete_keys(self, keys: Iterable[bytes], apply: Callable[[], Answer]) -> Answer:
         """Call `apply`, which deletes these keys."""
         tally = _Tally(self._store.backend, self._store.index, self.prefixes)
-        return self._store.in_one_step(self._write(tally.count_keys(keys, -1), _in_slices(apply)))
+        measure = tally.count_keys(keys, sign=-1)
+        return self._store.in_one_step(self._write(measure, _in_slices(apply)))
 
     def _write(self, measure: Slices[Use], work: Slices[Answer]) -> Slices[Answer]:
+        """Compute a write's effect, check it, do the `work`, and add the effect to the use."""
         change = yield from measure
         self._check(change)
         before = self._store.revision
         try:
             answer = yield from work
         except EtcdError:
-            if self._store.revision != before:  # see `TxnRun._apply_without_ranges`
+            # A transaction can write and yet fail: by the rules of etcd 3.5 if only its ranges are
+            # at fault, or if its response is too large.
+            if self._store.revision != before:
                 self._add(change)
             raise
         self._add(change)
@@ -203,7 +211,7 @@ def read_use(rows: Backend, index: KeyIndex) -> Slices[Use]:
     for prefix in sorted(limits):
         if outer is None or not prefix.startswith(outer):  # else its keys have been counted
             outer = prefix
-            yield from tally.count_range(*_range_of(prefix), 1)
+            yield from tally.count_range(*_range_of(prefix), sign=1)
     return tally.use
 
 
@@ -295,7 +303,7 @@ def _add_use(use: Use, prefix: bytes, keys: int, size: int) -> None:
 def _stored_size(rows: Backend, index: KeyIndex, key: bytes) -> int:
     """The bytes of a key and its value; 0 if the key is not alive."""
     record = index.get(key)
-    if record is None or not record[3]:
+    if record is None or not record[3]:  # version 0 is a deletion
         return 0
     return len(key) + len(parse_row(read_row(rows, record)).value)
 
@@ -357,7 +365,7 @@ class _Effect:
         store, tally = self._store, self._tally
         yield from self._follow(operations)
         for start, stop in self._deleted or ():
-            yield from tally.count_range(start, stop, -1)
+            yield from tally.count_range(start, stop, sign=-1)
         for key, size in self._written.items():
             before = 0 if self._is_deleted(key) else _stored_size(store.backend, store.index, key)
             tally.add(key, 0 if before else 1, size - before)
