@@ -65,14 +65,16 @@ class Snapshotter:
         self.inbox = Inbox("snapshotter", calls=0)
         self.last_index = last_index
         self.retention = retention
-        # The next snapshot is made as soon as possible, and drops the log before it.
-        self.drops_log = False
-        self.frees_log = False  # disk space is short: no obsolete segment is kept
+        # The next snapshot is made as soon as possible, and raft keeps no entry before it.
+        self.is_forced = False
+        # Disk space is short, so a snapshot is due as soon as it lets a segment be removed, and
+        # `max_wals` is ignored.
+        self.frees_log = False
         self.saves = Histogram()  # durations of saving a file, fsync included
 
     def drop_log(self) -> None:
         """Make a snapshot soon, and keep no entry before it: a new member could not apply them."""
-        self.drops_log = True
+        self.is_forced = True
 
     def snapshot_saved(self, index: int) -> None:
         """A snapshot is on disk, this member's or a leader's; the next one is counted from it."""
@@ -81,12 +83,16 @@ class Snapshotter:
     @property
     def can_free_log(self) -> bool:
         """Whether disk space is short, and the last snapshot has made a segment obsolete."""
-        second = self._segments[1:2]
-        return self.frees_log and any(one.first_index <= self.last_index for one in second)
+        return self.frees_log and self._is_past_oldest_segment(self.last_index)
+
+    def _is_past_oldest_segment(self, index: int) -> bool:
+        """Whether a snapshot at `index` makes the oldest segment obsolete."""
+        second = self._segments[1:2]  # if any; in one access, because a thread removes segments
+        return any(one.first_index <= index for one in second)
 
     def applied(self, index: int, term: int, conf_state: ConfState) -> None:
         """Report progress after a slice of entries. Wakes the actor only when a snapshot is due."""
-        if self.drops_log or self.is_due(index):
+        if self.is_forced or self.is_due(index):
             self.inbox.notify(AppliedThrough(index, term, conf_state))
 
     def is_due(self, applied: int) -> bool:
@@ -95,7 +101,7 @@ class Snapshotter:
         The limit in bytes is one segment: a snapshot makes all segments before its own obsolete.
         """
         last = self.last_index
-        if self.frees_log and any(one.first_index <= applied for one in self._segments[1:2]):
+        if self.frees_log and self._is_past_oldest_segment(applied):
             return applied > last
         return applied - last >= self.retention.snapshot_count or (
             self._segments[-1].first_index > last
@@ -143,15 +149,15 @@ class _Saver:
     compact: Callable[[int], None]
     remove_segments: Callable[[list[Segment]], Awaitable[None]]
     log: Log
-    deadline: float = math.inf
+    deadline: float = math.inf  # for `Inbox.serve`: no step is due without a message
 
     def step(self, messages: list[AppliedThrough]) -> Continuation | None:
         """Start a snapshot, unless the previous one or a leader's has made it unnecessary."""
         handle = self.handle
-        if not messages or not (handle.drops_log or handle.is_due(messages[-1].index)):
+        if not messages or not (handle.is_forced or handle.is_due(messages[-1].index)):
             return None
-        kept = 0 if handle.drops_log else handle.retention.catchup_entries
-        handle.drops_log = False
+        kept = 0 if handle.is_forced else handle.retention.catchup_entries
+        handle.is_forced = False
         return partial(self._save, messages[-1], kept)
 
     async def _save(self, applied: AppliedThrough, kept_entries: int) -> None:
@@ -171,7 +177,7 @@ class _Saver:
             await self.executor.run(files.save, self.disk, self.directory, Snapshot(metadata))
         except DiskFull as error:  # nothing depends on the file yet
             self.log.warning("failed to save snapshot; retrying", error=str(error))
-            handle.drops_log |= not kept_entries
+            handle.is_forced |= not kept_entries
             await trio.sleep(FULL_DISK_PAUSE)
             return
         handle.saves.note(trio.current_time() - began)

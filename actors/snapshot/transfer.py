@@ -94,6 +94,7 @@ MAGIC = b"trioetcd rows 1\n"
 CHUNK_BYTES = 256 * 1024
 BATCH_ROWS = 10_000  # limits of one transaction
 BATCH_BYTES = 16 << 20
+ROW_HEAD_BYTES = 8  # an estimate of the bucket and the two lengths before a row's key
 _BUCKETS = sorted(ALL)
 
 
@@ -114,7 +115,7 @@ def chunks(snapshot: Snapshot) -> Iterator[bytes]:
         head = bytes((number,))
         for key, value in snapshot.rows(bucket):
             parts += (head, encode(len(key)), encode(len(value)), key, value)
-            size += 8 + len(key) + len(value)
+            size += ROW_HEAD_BYTES + len(key) + len(value)
             if size >= CHUNK_BYTES:
                 yield b"".join(parts)
                 parts, size = [], 0
@@ -151,7 +152,8 @@ class RowWriter:
                 if end > len(chunk):
                     raise SnapshotBroken("a chunk ends inside a row")
                 key = chunk[at : at + key_bytes]
-                # The digest comes last, so damage reaches the engine, which relies on both rules.
+                # The transport verifies its digest only after the last chunk.  So damaged rows can
+                # get here, and the engine relies on the order and the length of the keys.
                 if key <= self._last_keys[bucket] or key_bytes > MAX_KEY_BYTES:
                     raise SnapshotBroken(f"a key in bucket {bucket!r} is out of order, or too long")
                 self._last_keys[bucket] = key
@@ -194,13 +196,14 @@ def store_all(engine: Engine, rows: Iterable[tuple[str, list[Row]]]) -> None:
 def batches(rows: Iterable[tuple[str, list[Row]]]) -> Iterator[tuple[str, list[Row]]]:
     """Join the rows of one bucket to batches for a transaction each."""
     gathered: list[Row] = []
-    at, size = "", 0
+    gathered_bucket, size = "", 0
     for bucket, some in rows:
-        if gathered and (bucket != at or len(gathered) >= BATCH_ROWS or size >= BATCH_BYTES):
-            yield at, gathered
+        is_full = len(gathered) >= BATCH_ROWS or size >= BATCH_BYTES
+        if gathered and (bucket != gathered_bucket or is_full):
+            yield gathered_bucket, gathered
             gathered, size = [], 0
-        at = bucket
+        gathered_bucket = bucket
         gathered += some
         size += sum(map(len, chain.from_iterable(some)))
     if gathered:
-        yield at, gathered
+        yield gathered_bucket, gathered
