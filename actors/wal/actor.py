@@ -12,6 +12,9 @@ busy disk; `sync_policy` decides.  The executor makes the system calls, and a st
 milliseconds at most, because a member with peers can still serve without its disk.  Only a member
 without peers saves that handover, and syncs a fast disk on the event loop itself.
 
+A member that learns that its log has lost entries *abandons* the log: it records durably that the
+log is incomplete, so that no startup trusts it.  The next snapshot from a leader begins a new log.
+
 Soon after a sync, `LogEndRecorder` records how far the log has come (`log_end.py`).  It uses
 another thread, so that no write waits for it.
 """
@@ -164,6 +167,7 @@ class _Wal:
         self._log = log
         self._now = trio.lowlevel.current_clock().current_time  # may be read on the executor, too
         self._long_steps = long_steps()
+        # A sync that the step has stopped waiting for.  It uses the writer until it is finished.
         self._late_sync: StillRunning | None = None
 
     def step(self, messages: list[WriteLog | RecordSnapshot | AbandonLog]) -> Continuation | None:
@@ -174,7 +178,7 @@ class _Wal:
         calls: list[RecordSnapshot | AbandonLog] = []
         for message in messages:
             if isinstance(message, WriteLog):
-                writes = message.writes
+                writes = message.writes  # notices merge, so there is only one
             else:
                 calls.append(message)
         policy, began = self._wal.policy, self._now()
@@ -186,7 +190,7 @@ class _Wal:
                 seconds = self._executor.run_within(policy.wait_seconds, self._write_and_sync)
             else:
                 seconds = self._write_and_sync()
-        except NotWritten:
+        except NotWritten:  # the disk is full, and the records stay appended
             return partial(self._store, writes)
         except StillRunning as late:
             self._late_sync = late
@@ -198,13 +202,15 @@ class _Wal:
     async def _write_on_executor(
         self, writes: list[Write], calls: list[RecordSnapshot | AbandonLog]
     ) -> None:
+        """Store a group that may take long, or has more than entries, and answer its calls."""
         writer = self._writer
         for write in writes:
             if write.snapshot is not None:  # the log's record promises that the file exists
-                await self._with_room(partial(self._save_snapshot, write.snapshot), DiskFull)
+                save = partial(self._save_snapshot, write.snapshot)
+                await self._with_room(save, retry_on=DiskFull)
         self._append(await self._restart_log(writes) if writer.is_abandoned else writes)
         snapshots = [call for call in calls if isinstance(call, RecordSnapshot)]
-        abandons = len(snapshots) < len(calls) and not writer.is_abandoned
+        abandons = not writer.is_abandoned and any(isinstance(one, AbandonLog) for one in calls)
         if abandons:
             writer.abandon()
         if writer.is_abandoned:
@@ -219,7 +225,7 @@ class _Wal:
             if isinstance(answered, AbandonLog):
                 answered.reply.answer(None)
             else:
-                keep = answered.max_segments if snapshots else 0
+                keep = answered.max_segments if snapshots else 0  # an abandoned log keeps all
                 answered.reply.answer(writer.obsolete(answered.record.index, keep))
 
     async def _store(self, writes: list[Write]) -> None:
@@ -285,14 +291,17 @@ class _Wal:
         self._log.info("created a new WAL segment", path=self._writer.path)
 
     async def _with_room[T](
-        self, function: Callable[[], T], full: type[DiskFull] = NotWritten
+        self, function: Callable[[], T], retry_on: type[DiskFull] = NotWritten
     ) -> T:
-        """Like `_on_executor`, but repeat the function for as long as it raises `full`."""
+        """Like `_on_executor`, but repeat the function for as long as it raises `retry_on`.
+
+        By default that is only `NotWritten`: a full disk in a sync of the log stops the member.
+        """
         is_logged = False
         while True:
             try:
                 return await self._on_executor(function)
-            except full as error:
+            except retry_on as error:
                 if not is_logged:
                     self._log.warning(
                         "the disk is full; WAL writes are paused until space is freed",

@@ -2,6 +2,11 @@
 
 Complete records are kept, a torn end is cut off, and a record that raft would never have written is
 rejected.
+
+A crash can tear only what was not synced yet, at the end of the last segment.  So an unreadable
+record is damage if a later segment exists, or if a hard state in the `Remainder`, the bytes behind
+that record, shows that it had been synced.  Each record's checksum continues that of the record
+before it, also across segments; `chain` is this checksum at the end of the previous segment.
 Source: etcd server/storage/wal/wal.go (ReadAll, ValidSnapshotEntries); Raft thesis §3.5, §3.6.
 """
 
@@ -90,7 +95,7 @@ def read_log(disk: Disk, directory: str, snapshot: SnapshotRecord, applied: int 
     found = _segments(disk, directory)
     reader = _LogReader(snapshot, applied)
     _read(disk, directory, _Start(segments_after(found, snapshot.index)), reader)
-    if not reader.matched:
+    if not reader.has_found_start:
         raise SnapshotUnknown(f"{directory} has no record of the snapshot at {snapshot.index}")
     return replace(reader.contents, segments=found)
 
@@ -108,8 +113,8 @@ def read_past_damage(
     for _ in range(MAX_DAMAGED_PLACES):
         if start is None or not start.segments:
             break
-        reader = _LogReader(applied, 0)
-        reader.matched = True
+        reader = _LogReader(start=applied, applied=0)  # no data are left out
+        reader.has_found_start = True  # the applied entry has no snapshot record to look for
         reader.metadata(metadata)
         try:
             _read(disk, directory, start, reader)
@@ -147,7 +152,8 @@ def _readable[T](
 ) -> Generator[T]:
     """Yield the records of one kind, from each segment up to its damage, newest first."""
     for segment in reversed(segments(disk.list(directory))):
-        with suppress(LogCorrupt), _scan(disk, f"{directory}/{segment.name}", None, True) as scan:
+        path = f"{directory}/{segment.name}"
+        with suppress(LogCorrupt), _scan(disk, path, chain=None, is_last=True) as scan:
             yield from (parse(data) for kind, _, data in scan.records() if kind == wanted)
 
 
@@ -178,9 +184,10 @@ def _read(disk: Disk, directory: str, start: _Start, reader: _LogReader) -> None
             if not scan.offset or is_cut:
                 # A segment gets its name after its first sync, and a successor after its last.
                 raise _ImpossibleRecord("records that were synced to disk are missing")
-            if remainder.shows_damage(None if reader.names_syncs else contents.last_index):
+            # Where hard states have no synced offset, a commit index beyond the log must show it.
+            if remainder.shows_damage(None if reader.has_sync_offsets else contents.last_index):
                 raise _ImpossibleRecord("later records show that synced records are missing")
-            if is_last and reader.matched:
+            if is_last and reader.has_found_start:
                 reader.finish()
         chain = scan.crc
         contents.crc, contents.end, contents.torn = scan.crc, scan.offset, scan.torn
@@ -190,7 +197,7 @@ def _read(disk: Disk, directory: str, start: _Start, reader: _LogReader) -> None
 
 def _differs(disk: Disk, successor: str, scan: SegmentScan) -> bool:
     """Whether the next segment is intact at its beginning, but continues other records."""
-    with suppress(LogCorrupt), _scan(disk, successor, None, True) as following:
+    with suppress(LogCorrupt), _scan(disk, successor, chain=None, is_last=True) as following:
         first = list(islice(following.records(), 2))  # the second verifies the first
         return len(first) == 2 and first[0].crc != scan.crc
     return False
@@ -227,23 +234,23 @@ class _LogReader:
         self._start = start
         self._applied = applied
         self._new_bytes = 0  # of the entries that were read since `omit_applied`
-        self.matched = start.index == 0
+        self.has_found_start = start.index == 0  # the log has the record of that snapshot
         self._has_metadata = False
         # Term of the entry at the snapshot's index, as far as the log is read.
         self._term_at_start: int | None = 0 if start.index == 0 else None
         self._last_state = b""  # as it was written
 
     @property
-    def names_syncs(self) -> bool:
+    def has_sync_offsets(self) -> bool:
         """Whether the release that wrote the last hard state says in it how far it had synced."""
         return synced_offset(self._last_state) is not None
 
     @property
     def is_sufficient(self) -> bool:
         """Whether the records so far alone determine the hard state and the log after the start."""
-        follows = self._term_at_start in (None, self._start.term)
-        reaches = self._term_at_start is not None or bool(self.contents.entries)
-        return bool(self._last_state) and follows and reaches
+        agrees_with_start = self._term_at_start in (None, self._start.term)
+        reaches_start = self._term_at_start is not None or bool(self.contents.entries)
+        return bool(self._last_state) and agrees_with_start and reaches_start
 
     def other(self, kind: int, data: bytes) -> None:
         """Handle a record that is no entry."""
@@ -276,7 +283,7 @@ class _LogReader:
             self._term_at_start = entry.term if position == -1 else None
             return
         if position < len(entries):
-            self._replace(entry, entries[position:])
+            self._check_replacement(entry, entries[position:])
             self._truncate(position)
         elif position > len(entries):
             raise _ImpossibleRecord(f"entry {entry.index} follows a gap")
@@ -303,7 +310,7 @@ class _LogReader:
             entries[contents.omitted] = entries[contents.omitted]._replace(data=b"")
             contents.omitted += 1
 
-    def _replace(self, entry: Entry, old: Sequence[Entry]) -> None:
+    def _check_replacement(self, entry: Entry, old: Sequence[Entry]) -> None:
         if entry.index <= self.contents.hard_state.commit and entry.term != old[0].term:
             raise _ImpossibleRecord(f"committed entry {entry.index} is overwritten")
 
@@ -330,7 +337,7 @@ class _LogReader:
         if self._term_at_start != record.term:
             self._truncate(0)
         self._term_at_start = record.term
-        self.matched = True
+        self.has_found_start = True
 
     def finish(self) -> None:
         """Make the checks that need the whole log."""

@@ -2,6 +2,10 @@
 
 A name is `%016x-%016x.wal`: the sequence number, and the first index that may be inside.
 
+Each record is in a *frame*: an eight-byte length, the record, and padding to a multiple of eight
+bytes, which is `-size & 7` long. The length's top byte is 0 without padding, and otherwise PADDED
+plus the padding's length. A record's checksum continues that of the record before it.
+
 A crash during a write leaves any of its 512-byte sectors on the disk, and zeros for the others. So
 the log may end in a record that contains a sector of zeros, in one that the end of the file cuts
 short, or, if the record's first sector is missing, in zeros. Such torn records were never

@@ -29,8 +29,8 @@ def committed_entries(
     """Yield the entries from index `first` through the applied entry (`last`, `last_term`).
 
     Each list takes one step, and may be empty.  Entries that the log does not have are left out:
-    old segments are removed, and a leader's snapshot replaces entries.  Without that entry, it
-    reads all that is committed.
+    old segments are removed, and a leader's snapshot replaces entries.  If the log lacks that
+    applied entry, all that is committed is read.
 
     Raises:
         LogCorrupt, DecodeError, OSError: a segment is damaged, or was removed meanwhile.
@@ -43,6 +43,7 @@ def committed_entries(
         path = f"{directory}/{segment.name}"
         with closing(SegmentScan(disk, path, chain, is_last=True)) as scan:
             if segment is found[start]:
+                # The loop moves the scan forward, and leaves it at the last of these offsets.
                 for scan.offset, scan.crc in _skip(disk, path, first):
                     yield []
             pause_at = scan.offset + SLICE_BYTES
@@ -57,7 +58,8 @@ def committed_entries(
                     log.commit = parse_state(data).commit
                 elif kind == Kind.SNAPSHOT:
                     yield log.take(log.commit)
-                    log.snapshot(*parse_snapshot(data)[:2])
+                    record = parse_snapshot(data)
+                    log.snapshot(record.index, record.term)
                 if scan.offset >= pause_at:
                     pause_at = scan.offset + SLICE_BYTES
                     yield log.take(log.commit)
@@ -106,7 +108,8 @@ def _skip(disk: Disk, path: str, index: int) -> Iterator[tuple[int, int]]:
     with closing(disk.open(path)) as file:
         while True:
             chunk = file.read(offset, CHUNK_BYTES)
-            at = start = size = end = 0
+            at = 0
+            start = size = end = 0  # the chunk's last whole entry: its record, and its frame's end
             while at + FRAME.size + 2 <= len(chunk):
                 length = FRAME.unpack_from(chunk, at)[0] & LENGTH_MASK
                 body = at + FRAME.size

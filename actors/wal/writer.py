@@ -11,7 +11,7 @@ import os.path
 from collections.abc import Callable, Sequence
 from contextlib import suppress
 
-from trioetcd.actors.raft.types import Entry, HardState
+from trioetcd.actors.raft.types import NO_HARD_STATE, Entry, HardState
 from trioetcd.actors.wal.disk import Disk, DiskFull, WritableFile, write_file
 from trioetcd.actors.wal.log_end import LogEnd
 from trioetcd.actors.wal.reader import LogContents
@@ -36,7 +36,16 @@ class NotWritten(DiskFull):
 
 
 class LogWriter:
-    """The end of a log. `append` buffers, `write` passes to the kernel, `sync` makes durable."""
+    """The end of a log. `append` buffers, `write` passes to the kernel, `sync` makes durable.
+
+    Each hard state on disk also says how far its segment had been synced before.  A reader that
+    finds an unreadable record before that offset knows that it is damage, and no torn write.
+
+    A log that has lost entries is *abandoned*: its `end` then lies in a segment that does not exist
+    yet, so every startup finds the log too short.  `restart` begins a new log there.
+
+    Invariant: `_synced <= _offset`; `_state` and the encoder's checksum include `_pending`.
+    """
 
     def __init__(
         self,
@@ -44,23 +53,24 @@ class LogWriter:
         directory: str,
         segments: list[Segment],
         file: WritableFile,
-        offset: int,
-        crc: int,
         metadata: bytes,
-        state: HardState,
-        segment_bytes: int = SEGMENT_BYTES,
+        segment_bytes: int,
+        *,
+        offset: int = 0,
+        crc: int = 0,
+        state: HardState = NO_HARD_STATE,
     ) -> None:
         """Use `create`, `resume` or `without_log` instead."""
         self._disk = disk
         self.directory = directory
         self._segments = segments
         self._file = file
-        self._offset = self._synced = offset
+        self._offset = self._synced = offset  # how far the last segment is written, and durable
         self._encoder = Encoder(crc)
         self._metadata = metadata
-        self._has_new_state = False  # among the pending records
-        self._next_log: LogEnd | None = None  # see `abandon`
-        self._state = state
+        self._has_new_state = False  # a hard state is among the pending records
+        self._next_log: LogEnd | None = None  # where the next log begins, if this one is abandoned
+        self._state = state  # the last one that was appended
         self._last_index = 0  # of the entries written; a new segment is named after the next index
         self._segment_bytes = segment_bytes
         self._allocated = segment_bytes  # the preallocated part of the last segment
@@ -89,7 +99,7 @@ class LogWriter:
             raise OSError(f"{scratch} is needed for a new log, but holds {others[0]}: move it away")
         disk.mkdir(scratch)
         file = disk.create(f"{scratch}/{first.name}", segment_bytes)
-        writer = cls(disk, directory, [first], file, 0, 0, metadata, HardState(), segment_bytes)
+        writer = cls(disk, directory, [first], file, metadata, segment_bytes)
         writer._write_segment_header()
         writer._pending.append(writer._encoder.snapshot(SnapshotRecord(0, 0)))
         writer.append(entries, state)
@@ -130,11 +140,11 @@ class LogWriter:
             directory,
             list(contents.segments),
             file,
-            contents.end,
-            contents.crc,
             contents.metadata,
-            contents.hard_state,
             segment_bytes,
+            offset=contents.end,
+            crc=contents.crc,
+            state=contents.hard_state,
         )
         writer._last_index = contents.last_index
         writer._allocated = contents.end
@@ -156,7 +166,7 @@ class LogWriter:
         `reached` is how far that log is known to have come.
         """
         last = max([Segment(reached.sequence, 0), *segments(disk.list(directory))])
-        writer = cls(disk, directory, [last], _NoFile(), 0, 0, metadata, HardState(), segment_bytes)
+        writer = cls(disk, directory, [last], _NoFile(), metadata, segment_bytes)
         writer.abandon()
         return writer
 
@@ -198,6 +208,7 @@ class LogWriter:
             self._pending.append(self._encoder.snapshot(snapshot))
             self._last_index = max(self._last_index, snapshot.index)
         if entries:
+            # The first two fields of a hard state are the term and the vote.
             if state is not None and (snapshot is not None or state[:2] != self._state[:2]):
                 committed = min(snapshot.index, state.commit) if snapshot is not None else 0
                 self._append_state(state._replace(commit=max(committed, self._state.commit)))
@@ -332,7 +343,7 @@ class LogWriter:
     def _start_segment(self, segment: Segment, fill: Callable[[], None]) -> None:
         """Begin a new segment with the records that `fill` appends."""
         invariant(not self._pending, "a segment is cut between writes")
-        scratch = f"{self.directory}/{segment.sequence % 2}.tmp"
+        scratch = f"{self.directory}/{segment.sequence % 2}.tmp"  # etcd's two names for it
         size = self._segment_bytes
         if not self._can_spare(size):
             size = min(size, MIN_SEGMENT_BYTES)
@@ -350,7 +361,7 @@ class LogWriter:
         fill()
         try:
             self.write()
-        except NotWritten as error:  # the segment has been begun
+        except NotWritten as error:  # the old segment is closed, so this call cannot be repeated
             raise DiskFull(scratch) from error
         self._file.datasync()
         self._disk.rename(scratch, f"{self.directory}/{segment.name}")
