@@ -48,6 +48,12 @@ class Inbox:
 
     `with inbox:` around `serve` closes the inbox at the end, and refuses all open calls.
 
+    A message takes one of three ways (`_deliver`). If a step is queued, it joins that step. If the
+    sender asks for it and the actor is idle, a step is queued for it, and runs in the sender's
+    task. Otherwise it enters the channel, and so do all later ones until the actor's task has
+    emptied the channel; this keeps them in order. A step that returns a continuation or fails
+    leaves that to the actor's task, and no further step runs before the task has dealt with it.
+
     Invariant: at most `calls` calls, `packets` packets and one notice of each type wait. These
     limits bound the channel, whose single capacity could not tell the three kinds apart.
     """
@@ -76,8 +82,8 @@ class Inbox:
         self._deadline = math.inf  # the actor's, after its latest step
         self._timer = trio.CancelScope()  # around the task's wait; expires by that deadline
         self._timer_at = -math.inf  # when it expires; minus infinity between two waits
-        self._is_idle = False  # an inline step may run: nothing is in the channel or in progress
-        self._is_due = False  # a step is in the run queue
+        self._may_step_inline = False  # the channel is empty, and no continuation is pending
+        self._is_step_queued = False  # a step is in the run queue, and has not begun
         self._continuation: Continuation | None = None
         self._failure: BaseException | None = None
 
@@ -124,7 +130,7 @@ class Inbox:
             self._notices[type(notice)] = item = [notice]
             self._deliver(item, inline)
         else:
-            item[0] = notice.merge(item[0])
+            item[0] = notice.merge(item[0])  # in place: the item is already on its way
 
     def post(self, packets: Sequence[object], *, inline: bool = False) -> bool:
         """Send packets for one step; returns False if any was dropped."""
@@ -136,14 +142,14 @@ class Inbox:
         return len(accepted) == len(packets)
 
     def _deliver(self, item: Sequence[Any], inline: bool) -> None:
-        if self._is_due:
+        if self._is_step_queued:
             self._received.append(item)
-        elif inline and self._is_idle:
+        elif inline and self._may_step_inline:
             self._received.append(item)
-            self._is_due = True
+            self._is_step_queued = True
             self._run_queue.run(self._step)
         else:
-            self._is_idle = False
+            self._may_step_inline = False
             self._sender.send_nowait(item)
 
     @property
@@ -182,15 +188,15 @@ class Inbox:
                     await self._continuation()
                     self._continuation = None
                 self._receive_nowait()
-                self._is_idle, self._is_due = self._inline_steps, True
+                self._may_step_inline, self._is_step_queued = self._inline_steps, True
                 self._run_queue.run(self._step)
                 if self._continuation is None and self._failure is None:
                     await self._wait()
         except trio.Cancelled:
-            if self._failure is None:
+            if self._failure is None:  # otherwise the cancellation must not hide a failed step
                 raise
         finally:
-            self._actor, self._is_idle = None, False
+            self._actor, self._may_step_inline = None, False
         raise self._failure
 
     async def _wait(self) -> None:
@@ -214,7 +220,7 @@ class Inbox:
 
     def _step(self) -> None:
         """Run one step, in whichever task; what needs the actor's own task wakes that task."""
-        self._is_due = False
+        self._is_step_queued = False
         actor = self._actor
         if actor is None or self._continuation is not None or self._failure is not None:
             return
@@ -223,7 +229,7 @@ class Inbox:
         except BaseException as error:  # KeyboardInterrupt too: the state may be half changed
             self._failure = error
         if self._continuation is not None or self._failure is not None:
-            self._is_idle = False
+            self._may_step_inline = False
             self._sender.send_nowait(())
         else:
             self._deadline = deadline = actor.deadline

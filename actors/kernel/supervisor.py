@@ -156,7 +156,8 @@ class Supervisor:
         self._burst = burst
         self._period = period
         self._on_failure = on_failure
-        self._restarts: deque[float] = deque()
+        self._restarts: deque[float] = deque()  # their times, within the last period
+        # Children that have failed or returned by themselves, with their errors, for `_watch`.
         self._endings: deque[tuple[Child, Exception | None]] = deque()
         self._changed = trio.Event()
         self._failure: Exception | None = None
@@ -242,12 +243,12 @@ class Supervisor:
         if not self._may_restart():
             self._fail(child, error)
             return
-        others = self._restarted_with(child)
-        await self._stop(others)
-        self._endings = deque(end for end in self._endings if end[0] not in others)
-        for one in others:
+        restarted = self._restarted_with(child)
+        await self._stop(restarted)
+        self._endings = deque((one, end) for one, end in self._endings if one not in restarted)
+        for one in restarted:
             one.node.restarts += 1
-        await self._start(others)
+        await self._start(restarted)
 
     def _restarted_with(self, child: Child) -> list[Child]:
         if self._strategy is Strategy.ONE_FOR_ONE:
@@ -353,7 +354,8 @@ class _ShieldWhenStarted:
 
     def started(self, value: Any = None) -> None:
         self.is_started = True
-        self._scope.shield = trio.current_effective_deadline() > -math.inf
+        is_cancelled = trio.current_effective_deadline() == -math.inf
+        self._scope.shield = not is_cancelled
         self._inner.started(value)
 
 
