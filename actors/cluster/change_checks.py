@@ -79,7 +79,10 @@ def new_replica(membership: Membership, name: str, peer_urls: Iterable[str]) -> 
 
 
 def first_of_next_era(membership: Membership) -> int:
-    """A replica's id above all that lost entries can have given out."""
+    """The id that `--force-new-cluster` adds and removes, so that replicas' ids skip ahead.
+
+    It is above all ids that entries which are lost by the force can have given to replicas.
+    """
     last = membership.last_serial(default=1 << 31)  # above every first serial number
     return replica_id((last // ERA_SERIALS + 1) * ERA_SERIALS)
 
@@ -226,7 +229,7 @@ def check_remove(
         raise NotEnoughStartedMembers()
     if is_down:
         return  # the working quorum does not need it
-    if _connected(voters, connected) - 1 < 1 + (len(voters) - 1) // 2:
+    if _connected(voters, connected) - 1 < _quorum(len(voters) - 1):  # both without that member
         raise UnhealthyCluster()
 
 

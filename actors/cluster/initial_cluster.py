@@ -116,7 +116,8 @@ def check_founders(founders: InitialCluster, name: str, advertised: Collection[s
     for founder, urls in founders.items():
         check_initial_members(founders, founder)
         listed = set(map(canonical_url, urls))
-        if listed != own if founder == name else listed & own:
+        is_wrong = listed != own if founder == name else not listed.isdisjoint(own)
+        if is_wrong:
             raise BadInitialCluster(
                 f"the list of founders has {_pairs(founder, urls) or founder}, but this member is "
                 f"{_pairs(name, sorted(advertised))}: correct its name or its peer URLs"

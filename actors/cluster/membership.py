@@ -44,7 +44,12 @@ class Membership:
 
     Invariant: no id is in both `members` and `removed`; the backend's rows are the same.
 
-    Replicas may come and go all day.  Their ids ascend, so `removed` keeps only the highest one.
+    Replicas may come and go all day.  The high half of a replica's id is a *serial number*, which
+    ascends from `first_serial`.  So `removed` keeps only the highest of their ids.
+
+    Serial numbers are divided into *eras* of ERA_SERIALS.  `--force-new-cluster` adds and removes a
+    *marker*, whose id has the first serial number of a later era.  A replica whose id is of an
+    earlier era may therefore have entries that the forced cluster has lost.
     """
 
     def __init__(
@@ -94,12 +99,12 @@ class Membership:
     @property
     def era(self) -> int:
         """A number that `--force-new-cluster` raises above that of the former cluster."""
-        return self.last_serial(0) // ERA_SERIALS
+        return self.last_serial(default=0) // ERA_SERIALS
 
     @property
     def first_serial(self) -> int:
         """The serial number after which those of this cluster's replicas begin."""
-        return self.cluster_id >> 33
+        return self.cluster_id >> 33  # 31 bits, which leaves the upper half of the numbers free
 
     def is_in_era(self, era: int) -> bool:
         """Whether no `--force-new-cluster` lies between this member list and one of that era.
@@ -112,7 +117,7 @@ class Membership:
     @property
     def has_force_marker(self) -> bool:
         """Whether the highest id of a replica is the marker of `--force-new-cluster`."""
-        return self.last_serial(1) % ERA_SERIALS == 0
+        return self.last_serial(default=1) % ERA_SERIALS == 0  # the default is no marker
 
     def is_of_earlier_era(self, replica: int) -> bool:
         """Whether a former replica may have entries that a forced new cluster has lost."""
@@ -207,9 +212,10 @@ class Membership:
         named = Member.from_json(change.context)
         known = self.members.get(change.node_id)
         if change.type is ConfChangeType.UPDATE_NODE and known is not None:
+            # On etcd 3.4 and 3.5, new URLs make a learner a voter in this list, though not in raft.
             is_learner = known.is_learner and not has_rules_of_3_5(self.version)
             self._store(replace(known, peer_urls=named.peer_urls, is_learner=is_learner))
-        elif known is not None:
+        elif known is not None:  # a promotion
             self._store(replace(known, is_learner=False))
         else:
             learner = change.type is ConfChangeType.ADD_LEARNER

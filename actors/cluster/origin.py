@@ -23,8 +23,11 @@ FORGOTTEN = 1  # in place of the first request, if no member has it any more
 class Origin(NamedTuple):
     """Digests of how a history began; 0 if it is not known."""
 
-    seed: int = 0  # of the data before the first request: none, or those of a restored snapshot
-    first: int = 0  # of the first request; until it is settled, of the first one in the log
+    # The digest of the data before the first request: EMPTY, or that of a restored snapshot.
+    seed: int = 0
+    # The digest of the first request, or FORGOTTEN.  Until the origin is settled, it is that of the
+    # first request in the log, which may yet be replaced.
+    first: int = 0
     is_settled: bool = False  # the member has a committed request of this history
 
     def __str__(self) -> str:
@@ -67,7 +70,7 @@ def relation(one: Origin, other: Origin) -> Relation:
     new, old = (other, one) if one.is_settled else (one, other)
     if new.first and new.first == old.first:
         return Relation.SAME
-    if new.seed not in (0, EMPTY, old.seed):
+    if new.seed not in (0, EMPTY, old.seed):  # 0 is an unknown seed
         return Relation.FOREIGN  # it was restored, and would lose those data
     return Relation.UNPROVEN
 
