@@ -26,7 +26,8 @@ class AccessChecks:
         self.auth = auth
         self._leases = leases
         self._permitted: set[tuple[Principal, LeaseID, bool]] = set()  # (user, lease, writes)
-        self._cached_at = (0, 0)  # attachments and auth revision for which `_permitted` is true
+        # `_permitted` holds until a key is attached to a lease, or the auth revision changes.
+        self._cached_at = (0, 0)  # the lease table's count of attachments, and that revision
 
     def range(self, principal: Principal, request: etcdserverpb.RangeRequest) -> None:
         self.auth.require_read(principal, request.key, request.range_end)
@@ -58,11 +59,12 @@ class AccessChecks:
         for _, _, key, range_end, _ in comparisons:
             self.auth.require_read(principal, key, range_end)
         for kind, key, _, lease, request in (*success, *failure):
+            # `request` is None for an operation on one key without options.
             if request is not None:
                 self._operation(principal, kind, request, leases)
             elif kind == "request_range":
                 self.auth.require_read(principal, key)
-            elif kind is not None:
+            elif kind is not None:  # a put or a deletion
                 self.auth.require_write(principal, key)
                 if lease and leases:
                     self.lease_write(principal, lease)
