@@ -8,6 +8,7 @@ from contextlib import suppress
 import pytest
 
 from tests.promises.history import COMMITS, LAST_RELEASE
+from tests.promises.queue_conversion import convert_queue
 from trioetcd import DoNotRetry, LeaseLost, RetryLater, blocking
 from trioetcd.client.recipes.queue.protocol.settlement import KEPT_ERRORS
 
@@ -169,6 +170,22 @@ def test_plain_puts_that_an_old_worker_has_begun_are_finished(old, etcd, kind):
     assert [kv.text for kv in client.get_prefix("jobs/")] == ["untouched"]
 
 
+@pytest.mark.parametrize("ordered", [False, True])
+def test_an_item_of_0_4_that_the_last_release_has_begun_is_finished(old, etcd, ordered):
+    client, theirs = etcd.client, f"client.queue('jobs', ordered={ordered}, retry_delay=0)"
+    client.put("jobs/9f86d081884c7d65", "begun")
+    assert old(f"attempt({theirs}, True)") == ["begun", 1]
+    client.put("jobs/0f86d081884c7d65", "untouched")
+    ours = client.queue("jobs", ordered=ordered, retry_delay=0)
+    with suppress(KeyError), ours.take(wait=30):
+        raise KeyError
+    with ours.take(wait=30) as job:
+        assert (job.key, job.attempt) == (b"jobs/9f86d081884c7d65", 3)
+    assert (ours.length(), [kv.text for kv in client.get_prefix("jobs/")]) == (0, ["untouched"])
+    assert convert_queue(etcd.url, "jobs").returncode == 0
+    assert old(f"drain({theirs})") == ["untouched"]
+
+
 def test_both_releases_share_a_schedule_and_its_records(old, etcd):
     control, theirs = etcd.client.schedule_control("job"), "client.schedule_control('job')"
     assert old("run_at(70)") == [60, 0, True]
@@ -177,6 +194,10 @@ def test_both_releases_share_a_schedule_and_its_records(old, etcd):
         raise KeyError
     control.pause()
     assert old(f"{theirs}.status().is_paused")
+    old(f"{theirs}.pause()")  # which adds its marker
+    control.resume()
+    assert etcd.client.get("job/running") is None
+    control.pause()
     old(f"{theirs}.resume()")
     assert old("run_at(250)") == [240, 0, False]
     control.run_now()

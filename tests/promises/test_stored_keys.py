@@ -9,6 +9,7 @@ from queue import SimpleQueue
 import pytest
 
 from tests.promises.history import COMMITS, minor_of
+from tests.promises.queue_conversion import convert_queue
 from trioetcd.client.recipes.queue.protocol.keys import Attempt
 from trioetcd.errors import BarrierHeld, NotAcquired
 
@@ -61,8 +62,13 @@ def test_items_claims_dead_letters_and_ids_of_queues(version: str, write_keys, e
             return getattr(client, kind)(f"{kind}-{name}", retry_delay=0)
 
         queue("waiting").put("new")
+        if kind == "queue" and minor <= 4:
+            assert (queue("waiting").length(), queue("waiting").status().other_keys) == (1, 3)
+            assert convert_queue(etcd.url, "queue-waiting").returncode == 0
         assert [value for value, _ in drain(queue("waiting"), 4)] == ["a", "b", "c", "new"]
-        check_claim(client, queue("crashed"), f"__claims/{kind}-crashed/", minor)
+        convert = partial(convert_queue, etcd.url, "queue-crashed")
+        upgrade = convert if kind == "queue" and minor <= 4 else lambda: None
+        check_claim(client, queue("crashed"), f"__claims/{kind}-crashed/", minor, upgrade)
         if minor >= 5:
             [letter] = queue("dead").dead_letters()
             assert (letter.text, letter.attempts) == ("dead", 1)
@@ -84,12 +90,17 @@ def test_items_claims_dead_letters_and_ids_of_queues(version: str, write_keys, e
             assert not queue("remembered").put("again", id="done")
 
 
-def check_claim(client, queue, claims: str, minor: int) -> None:
-    """The claim of a crashed worker holds until its lease expires."""
+def check_claim(client, queue, claims: str, minor: int, upgrade) -> None:
+    """The claim of a crashed worker holds until its lease expires.
+
+    `upgrade` takes the upgrade guide's step, which leaves a claimed item for its next run.
+    """
+    upgrade()
     assert queue.get(wait=0) == b"free"
     assert_refused(queue.take(wait=0))
     [lease] = {kv.lease_id for kv in client.get_prefix(claims)} - {0}
     client.revoke_lease(lease)
+    upgrade()
     assert drain(queue, 1) == [("claimed", 2 if minor >= 5 else 1)]  # 0.5 began to count attempts
 
 
@@ -130,6 +141,7 @@ def test_periods_records_and_flags_of_schedules(version: str, write_keys, etcd):
         assert run_at("requested", 80) == (80, 0, True, True)
         assert status("paused").is_paused
         client.schedule_control("paused").resume()
+        assert client.get("paused/running") is None  # the marker of the pause
         assert run_at("paused", 130) == (120, 0, True, False)
 
 

@@ -183,7 +183,7 @@ def test_a_delayed_item_is_claimed_under_its_original_key():
 
 
 def test_many_plain_items_take_a_search_that_begins_again_after_a_compaction():
-    run = Run(GET, 0, *(op.put(b"q/%016x" % n, b"%d" % n) for n in range(9)))
+    run = Run(GET, 0, *(op.put(b"q/17%017d" % n, b"%d" % n) for n in range(9)))
     run.expect("LOOKING SEARCHING").expect("LOOKING SEARCHING", after=errors.Compacted())
     assert (run.action.view.length, run.action.needed) == (9, 1)
     assert run.expect("REMOVING Deliver", Heads(run.store.keys[7:], (), (), 2)).action.value == b"7"

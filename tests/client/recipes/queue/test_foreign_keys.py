@@ -13,12 +13,8 @@ from trioetcd.client.recipes.queue.protocol.keys import Attempt, attempt_key, cl
 
 DIGITS, STAMP = b"9" * 5000, b"1700000000000000-0a1b2c3d"
 ITEMS = [
-    *(
-        b"9f86d081884c7d65",
-        b"1700000000123456789",
-        b"00005/0000000000000000",
-        b"65535/" + b"1" * 16,
-    ),
+    *(b"1700000000123456789", b"00005/0000000000000000", b"65535/" + b"1" * 16),
+    b"~retry-00000-00000000000000-1-0f86d081884c7d65",
     *(b"~seq-0000000000000007-" + end for end in (b"0a1b2c3d", STAMP, STAMP + b"-" + b"f" * 32)),
     b"00005/0000000000000007-%b/7" % STAMP,
     *(
@@ -27,7 +23,10 @@ ITEMS = [
     ),
     b"~retry-00000-00000000000000-1-urgent/1700000000123456789",
 ]
+OLD_FORMS = [b"9f86d081884c7d65", b"0000000000000017", b"1700000000123456", b"f" * 16]
+OLD_WARNING = "releases up to 0.4"
 OTHERS = [
+    *OLD_FORMS,
     *(b"", b"17", b"-1", b"x", b"x~attempt", b"last", b"\xff", b"~seq-", b"~seq-1", b"~reserve-1"),
     *(b"9f86d081884c7d6", b"9F86D081884C7D65", b"9f86d081884c7d65\n", b"170000000012345678"),
     *(b"00005/" + name for name in (b"", b"by-hand", b"7", b"\xff", DIGITS)),
@@ -104,6 +103,61 @@ async def test_exactly_the_items_are_counted_and_taken(
     assert sorted(await consume(queue)) == sorted([*items, b"new"])
     assert (await local.get_prefix("jobs/")).items == others
     assert caplog.text.count("not its items") == (consume is run_all)
+    assert caplog.text.count(OLD_WARNING) == 1
+
+
+@both_kinds
+@pytest.mark.parametrize("name", OLD_FORMS)
+@pytest.mark.parametrize("consume", [run_all, get_all, drain])
+async def test_a_record_with_the_form_of_0_4_stays_and_is_named_once(
+    local, autojump_clock, caplog, kind, name, consume
+):
+    queue = getattr(local, kind)("orders")
+    await local.put(b"orders/" + name, "a record")
+    await queue.put_many(["a", "b"])
+    assert len(await consume(queue)) == 2
+    assert (await local.text(b"orders/" + name), await queue.length()) == ("a record", 0)
+    [record] = caplog.records
+    assert f"'orders/{name.decode()}'" in record.message
+    assert OLD_WARNING in record.message
+
+
+@both_kinds
+@pytest.mark.parametrize("is_later", [False, True])
+async def test_the_form_of_0_4_is_noticed_behind_other_keys_and_during_a_wait(
+    local, autojump_clock, caplog, nursery, kind, is_later
+):
+    await put_keys(local, [b"jobs/%d" % number for number in range(1, 50)])
+    nursery.start_soon(getattr(local, kind)("jobs").get)
+    if is_later:
+        await trio.sleep(5)
+        assert not caplog.text
+    await local.put("jobs/9f86d081884c7d65", "")
+    await trio.sleep(5)
+    assert caplog.text.count("'jobs/9f86d081884c7d65'") == 1
+    nursery.cancel_scope.cancel()
+
+
+@both_kinds
+@pytest.mark.parametrize("inner", ["jobs/urgent", "jobs/a/b", "jobs/~x", "jobs/dead"])
+async def test_the_items_of_a_nested_queue_cause_no_warning(
+    local, autojump_clock, caplog, kind, inner
+):
+    for make in local.queue, local.priority_queue:
+        await make(inner).put("waiting", id=make.__name__)
+        await make(inner).put("delayed", delay=600)
+    await local.put(go_key(1, inner), "of Go")
+    queue = getattr(local, kind)("jobs")
+    await queue.put("a")
+    assert (await run_all(queue), caplog.text) == ([b"a"], "")
+
+
+async def test_a_nested_queue_keeps_its_begun_item_of_0_4(local, autojump_clock):
+    key = b"jobs/urgent/9f86d081884c7d65"
+    await local.put(key, "old")
+    await local.put(attempt_key(key), Attempt(1, 0).encode())
+    assert await drain(local.queue("jobs"), 5) == []
+    assert await drain(local.queue("jobs/urgent"), 5) == ["old"]
 
 
 @both_kinds
@@ -114,7 +168,7 @@ async def test_a_worker_without_neighbours_logs_nothing(local, autojump_clock, c
 
 
 @pytest.mark.parametrize("release", ["3.5.1", "3.7.0"])  # 3.7 omits leases from a list of keys
-async def test_a_lock_of_the_same_name_is_no_item(autojump_clock, release):
+async def test_a_lock_of_the_same_name_is_no_item(autojump_clock, caplog, release):
     async with open_node(NodeSettings(release=release)) as node, node.client() as client:
         queue = client.queue("jobs")
         await client.put("jobs/694d8b2a694d8b2a", "", ttl=3600)
@@ -122,6 +176,7 @@ async def test_a_lock_of_the_same_name_is_no_item(autojump_clock, release):
         assert (await queue.length(), (await queue.status()).other_keys) == (1, 1)
         assert await run_all(queue) == [b"a"]
         assert await client.count_prefix("jobs/") == 1
+    assert OLD_WARNING not in caplog.text
 
 
 @pytest.mark.slow
@@ -145,7 +200,7 @@ async def test_nested_queues_do_not_meet(local, autojump_clock, kind, inner):
 
 @pytest.mark.slow
 @both_kinds
-@pytest.mark.parametrize("name", [b"17", b"a/b", b"\xff"])
+@pytest.mark.parametrize("name", [b"17", b"a/b", b"\xff", OLD_FORMS[0]])
 @pytest.mark.parametrize("ordered", [False, True])
 async def test_a_key_that_an_old_worker_has_claimed_stays_an_item(
     local, autojump_clock, kind, name, ordered

@@ -196,7 +196,7 @@ async def test_items_with_unordered_keys_are_taken_by_age(local, autojump_clock,
     ("kind", "pattern"),
     [
         ("queue", "~seq-{:016x}-00000000"),
-        ("queue", "{:016x}"),
+        ("queue", "17{:017d}"),
         ("queue", "~retry-00000-99999999999999-1-{}"),
         ("queue", "~retry-00000-00000000000000-1-{}"),
         ("priority_queue", "00000/{:016d}"),

@@ -17,6 +17,7 @@ from trioetcd.client.base import BaseClient
 from trioetcd.client.recipes.clock import wall_clock
 from trioetcd.client.recipes.queue.census import CHECKED_KEYS, MAX_PAGE_KEYS, read_keys
 from trioetcd.client.recipes.queue.delayed import DelayedSearch
+from trioetcd.client.recipes.queue.old_items import check_listing
 from trioetcd.client.recipes.queue.protocol.keys import QueueKeys
 from trioetcd.client.recipes.queue.protocol.memory import QueueMemory
 from trioetcd.client.recipes.queue.protocol.selection import SPARE_KEYS
@@ -44,6 +45,7 @@ class QueueSearch:
         If the caller `can_wait`, the newest plain items may be left out, provided that no item in
         the result should come after them.  The caller's watch, from `Heads.revision`, finds them.
         """
+        await check_listing(self._client, self._keys, self._memory, view, view.heads.plain)
         plain, revision = view.plain, view.revision
         if not view.shows_plain_items(needed):
             plain, revision = await self._surveyed(view, needed, can_wait=can_wait)
@@ -102,6 +104,7 @@ class QueueSearch:
                 order_by="mod",
                 min_mod_revision=since + 1,
             )
+            await check_listing(self._client, keys, self._memory, view, page)
             # The page may end among the keys of one transaction.
             until = page[-1].mod_revision - 1 if page.more else view.revision
             survey.add(keys, page, since, until)

@@ -9,6 +9,7 @@ import trio
 from trioetcd.client.base import BaseClient
 from trioetcd.client.lease import TRY_AGAIN
 from trioetcd.client.recipes.clock import MILLISECONDS, wall_clock
+from trioetcd.client.recipes.queue.old_items import warn_of_old_items
 from trioetcd.client.recipes.queue.protocol.actions import WatchQueue
 from trioetcd.client.recipes.queue.protocol.keys import QueueKeys
 from trioetcd.client.recipes.queue.protocol.line import LINE_TTL, RENEW_SECONDS, Line
@@ -43,6 +44,7 @@ async def _until_put(
             if batch.listing is not None:  # after a compaction, or a restore
                 memory.survey = Survey()
                 return
+            warn_of_old_items(keys, memory, (event.kv for event in batch))
             items = [event.kv for event in batch if keys.is_item(event.kv)]
             survey.add(keys, items, wait.surveyed, batch.revision)
             if any(batch.revision > wait.revision or keys.is_mixed(kv.key) for kv in items):

@@ -57,7 +57,7 @@ class Choice:
     def _follows_other_keys(self) -> bool:
         """Whether other keys precede the items, so that their writes could void every claim."""
         bound = self.keys.items + b"%05d" % self.items[-1].priority
-        return any(other < bound for other in self.view.others)
+        return any(other.key < bound for other in self.view.others)
 
     def _is_free(self, item: Item) -> list[Condition]:
         """The item is unchanged and unclaimed, and nothing is in the way of its move."""

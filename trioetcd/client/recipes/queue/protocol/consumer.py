@@ -327,7 +327,7 @@ class Consumer:
         self._view = view
         self._ticket.on_view(view)
         self._outbox.restores_reserve = not view.has_reserve and view.length > 1
-        if self._reports_others and (others := view.others):
+        if self._reports_others and (others := view.plain_puts):
             self._reports_others = False
             text = (
                 f"the queue {shown(self.keys.name)!r} leaves alone the keys under its prefix that "

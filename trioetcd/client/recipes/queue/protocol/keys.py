@@ -50,7 +50,6 @@ _FORMS = b"|".join(
     [
         rb"~seq-[0-9a-f]{16}-" + _ANY_STAMP,  # `Queue.put` since 0.6
         rb"~seq-[0-9a-f]{16}-[0-9a-f]{8}",  # 0.5
-        rb"[0-9a-f]{16}",  # up to 0.4
         rb"[1-9]\d{18}",  # Go's queue: the nanoseconds since 1970
         _ANY_PRIORITY + rb"/\d{16,}-" + _ANY_STAMP + rb"/\d+",  # `PriorityQueue.put` since 0.6
         _ANY_PRIORITY + rb"/\d{16}",  # up to 0.5, and Go's priority queue
@@ -58,10 +57,16 @@ _FORMS = b"|".join(
     ]
 )
 _ITEM = re.compile(_FORMS, re.DOTALL)
-_NESTED_CLAIM = re.compile(rb"(.*?/)(?:%b|~ticket-[0-9a-f]{16}|~reserve-\d)" % _FORMS, re.DOTALL)
+_NESTED_ITEM = re.compile(rb".*/(?:%b)" % _FORMS, re.DOTALL)
+# The items of releases up to 0.4.  Locks and programs' records have such keys too, so this form
+# alone makes no item.  But the key may still be queued work, or an older worker may have begun it.
+_OLD_ITEM = re.compile(rb"[0-9a-f]{16}")
+_ALL_FORMS = _FORMS + b"|" + _OLD_ITEM.pattern
+_CLAIM_FORMS = _ALL_FORMS + rb"|~ticket-[0-9a-f]{16}|~reserve-\d"  # what follows `__claims/NAME/`
+_NESTED_CLAIM = re.compile(rb"(.*?/)(?:%b)" % _CLAIM_FORMS, re.DOTALL)
 _PRIVATE_FORMS = rb"\d{5}|(?:dead|ids|used)/[0-9a-f-]{16,}"  # what follows `__NAME/`
 _NESTED_PRIVATE = re.compile(rb"(?:.*/)?(?:%b)" % _PRIVATE_FORMS, re.DOTALL)
-_ANY_ITEM = re.compile(rb"/(?:%b)\Z" % _FORMS, re.DOTALL)
+_ANY_ITEM = re.compile(rb"/(?:%b)\Z" % _ALL_FORMS, re.DOTALL)
 _ANY_PRIVATE = re.compile(rb"/(?:%b)\Z" % _PRIVATE_FORMS)
 # The zeros are the first digits of a revision, also after the jump of a restore.
 _RUN = re.compile(rb"~seq-0|~retry-\d{5}-|\d{5}/00|0000")
@@ -151,15 +156,23 @@ class QueueKeys:
     def is_item(self, kv: KeyValue, marked: int = 0) -> bool:
         """Whether this key below `NAME/` is an item of the queue.
 
-        A key with a lease never is, because a lock's key looks like an item of release 0.4.  A key
-        of another form is an item only if a worker has already taken it for one, as releases up to
-        0.11 do.  `marked` is then the revision of its claim or attempt record.
+        A key with a lease never is, because it belongs to a lock, a barrier or the like.  A key of
+        another form is an item only if a worker of an earlier release has already taken it for one.
+        `marked` is then the revision of its claim or attempt record.
         """
         return not kv.lease_id and (self.has_form(kv.key) or 0 < kv.create_revision <= marked)
 
     def has_form(self, key: bytes) -> bool:
-        """Whether a release or Go's recipe gives such a key to an item of this very queue."""
+        """Whether the form of this key alone makes it an item of this very queue."""
         return _ITEM.fullmatch(key, len(self.items)) is not None
+
+    def may_be_old_item(self, kv: KeyValue) -> bool:
+        """Whether release 0.4 or earlier may have put this key as an item."""
+        return not kv.lease_id and _OLD_ITEM.fullmatch(kv.key, len(self.items)) is not None
+
+    def is_nested_item(self, key: bytes) -> bool:
+        """Whether this key has the form of an item of a queue such as `NAME/urgent`."""
+        return _NESTED_ITEM.fullmatch(key, len(self.items)) is not None
 
     def is_mixed(self, key: bytes) -> bool:
         return self.mixed[0] <= key < self.mixed[1]

@@ -45,6 +45,7 @@ class Experience:
     head_keys: int = 1  # how many keys at the head of the queue the latest choice needed
     delayed_bytes: int = 0  # the mean size of the delayed items that were claimed last
     runs_suspect: bool = False  # a suspect is being claimed, or its job is running
+    has_warned_of_old_items: bool = False  # see `old_items.py`
     lost_leases: deque[int] = field(default_factory=lambda: deque(maxlen=LOST_LEASES))
     # Failures for whose records the store had no space.
     unrecorded: dict[bytes, Failure] = field(default_factory=dict)
@@ -82,6 +83,9 @@ class Selection:
         has_priorities = self._keys.has_priorities
         if view.marked_failures or (has_priorities and view.heads.delayed.more):
             return None
+        may_warn = not self._experience.has_warned_of_old_items
+        if may_warn and any(map(view.may_be_old_item, view.heads.plain)):
+            return None  # the search finds out whether the key is a lock's, and warns otherwise
         if not view.shows_plain_items(len(view.held) + len(self._failures(view)) + count):
             return None
         plain = view.plain if has_priorities else sorted(view.plain, key=attrgetter("mod_revision"))

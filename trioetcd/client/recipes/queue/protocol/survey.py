@@ -1,9 +1,10 @@
 """Remembers which keys of a queue's mixed range are items, so that other keys are read only once.
 
-The items of Go's recipe, of priority queues and of old releases have keys that begin with a digit
-or a letter.  No range separates them from a program's own keys, such as `orders/17`, of which there
-may be millions.  So a client reads that *mixed range* in the order of the keys' revisions, and
-remembers the items and how far it has come.  Later reads and watches continue from there.
+The items of Go's recipe and of priority queues have keys that begin with a digit.  No range
+separates them from a program's own keys, such as `orders/17`, of which there may be millions.  So a
+client reads that *mixed range* in the order of the keys' revisions, and remembers the items and how
+far it has come.  Later reads and watches continue from there.  The range extends to the letter `f`,
+so that the same reads find the keys of which `old_items.py` warns.
 
 Invariant: each item of the range that was last written up to `revision` is in `items`.  Some of
 those may have left the queue since, so a search reads them again before it uses them.

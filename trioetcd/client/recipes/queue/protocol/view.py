@@ -110,10 +110,23 @@ class View:
     def is_item(self, kv: KeyValue) -> bool:
         return self._keys.is_item(kv, self._marks.get(kv.key, 0))
 
+    def may_be_old_item(self, kv: KeyValue) -> bool:
+        """Whether this key is left alone, although release 0.4 or earlier may have put it."""
+        return self._keys.may_be_old_item(kv) and not self.is_item(kv)
+
     @property
-    def others(self) -> list[bytes]:
+    def others(self) -> list[KeyValue]:
         """The keys in the view that are not items."""
-        return [kv.key for kv in chain(*self.heads) if not self.is_item(kv)]
+        return [kv for kv in chain(*self.heads) if not self.is_item(kv)]
+
+    @property
+    def plain_puts(self) -> list[bytes]:
+        """The other keys, apart from nested queues' items and what may be items of release 0.4."""
+        return [
+            kv.key
+            for kv in self.others
+            if not self._keys.is_nested_item(kv.key) and not self.may_be_old_item(kv)
+        ]
 
     @property
     def marked_failures(self) -> list[bytes]:
