@@ -10,7 +10,7 @@ from tests.interop.processes import clean_environment
 from tests.interop.trio_of_servers import NAMES, Trio, started, until_one_leads
 from tests.polling import wait_until
 from trioetcd.wire.errors import ClusterUnprotected
-from trioetcd.wire.grpc.server.go_retries import NEVER_SENT
+from trioetcd.wire.grpc.go_clients import NEVER_SENT
 
 PATIENT = "--command-timeout=60s", "--dial-timeout=60s"
 ROUNDS = 6

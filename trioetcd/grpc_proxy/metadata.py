@@ -3,7 +3,8 @@
 from collections.abc import Iterable
 
 from trioetcd.wire.errors import Refused, Status
-from trioetcd.wire.grpc.server.service import CLIENT_VERSION, Context
+from trioetcd.wire.grpc.metadata import CLIENT_VERSION
+from trioetcd.wire.grpc.server.service import Context
 from trioetcd.wire.http2.headers import Headers
 
 # A member may close the connection, which all callers share, when it gets huge header fields.
@@ -21,10 +22,6 @@ def forwarded(context: Context) -> Headers:
 def credentials_of(context: Context) -> Headers:
     """The header fields that identify the caller; empty if it has no token.  Raises Refused."""
     return _fields(context, _CREDENTIALS)
-
-
-def requires_leader(context: Context) -> bool:
-    return context.metadata.get("hasleader", ())[:1] == (b"true",)
 
 
 def _fields(context: Context, names: Iterable[str]) -> Headers:

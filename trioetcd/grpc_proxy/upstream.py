@@ -17,7 +17,6 @@ from trioetcd.client.transport.channels import ServerChannel
 from trioetcd.client.transport.endpoint import Endpoint
 from trioetcd.client.transport.endpoints import decoded
 from trioetcd.client.transport.health import Condition
-from trioetcd.grpc_proxy.metadata import requires_leader
 from trioetcd.wire.errors import (
     EtcdError,
     NoLeader,
@@ -31,6 +30,7 @@ from trioetcd.wire.grpc.client.errors import (
     Unavailable,
 )
 from trioetcd.wire.grpc.client.failures import classify
+from trioetcd.wire.grpc.metadata import wants_leader
 from trioetcd.wire.grpc.server.service import Context
 from trioetcd.wire.http2.headers import Headers
 from trioetcd.wire.net.network import Address
@@ -202,7 +202,7 @@ class Upstream:
             Unavailable: it requires a leader, and no member serves.  Another proxy may do better.
         """
         with trio.CancelScope() as scope:
-            if requires_leader(context):
+            if wants_leader(context.metadata):
                 if self.current.health.condition is Condition.LEADERLESS:
                     raise NoLeader
                 self._requiring_leader[scope] = None

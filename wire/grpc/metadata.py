@@ -13,6 +13,7 @@ from trioetcd.wire.errors import Refused, Status
 type Metadata = dict[str, tuple[bytes, ...]]
 """Values by lower-case name, in the order they came; those of `-bin` names are decoded."""
 
+CLIENT_VERSION = "client-api-version"  # the field in which Go's client names its version
 MONITOR_AGENT = "trioetcd-monitor"  # the user agent of `doctor`, `top` and the web page
 # With this field, a login reports a user without a password even while authentication is off.
 PASSWORD_CHECK = "trioetcd-password-check"
@@ -37,6 +38,11 @@ def metadata_of(headers: Iterable[tuple[bytes, bytes]]) -> Metadata:
         else:
             found.setdefault(key, []).append(value)
     return {key: tuple(values) for key, values in found.items()}
+
+
+def wants_leader(metadata: Metadata) -> bool:
+    """Whether the call should fail rather than wait at a member that has no leader."""
+    return metadata.get("hasleader", ())[:1] == (b"true",)
 
 
 def is_own_client(metadata: Metadata) -> bool:

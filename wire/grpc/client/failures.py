@@ -43,6 +43,7 @@ from trioetcd.wire.grpc.client.errors import (
     UnansweredNotGRPC,
     Unseen,
 )
+from trioetcd.wire.grpc.go_clients import NEVER_SENT
 from trioetcd.wire.http2.frames import Code
 
 
@@ -84,7 +85,8 @@ _HANDOVER = "raft proposal dropped", "raft: stopped"
 def classify(error: EtcdError) -> Failure:
     """Return the meaning of an error of a channel, or of the client."""
     # These are raised before a write is proposed, whatever their status suggests.
-    if isinstance(error, (NoLeader, *MEMBER_REFUSALS)):
+    # Behind Go's proxy, a member's refusal has the text NEVER_SENT.
+    if isinstance(error, (NoLeader, *MEMBER_REFUSALS)) or error.text == NEVER_SENT:
         return Failure(Fate.REFUSED, blames_endpoint=True, is_transient=True)
     if isinstance(error, TooManyRequests | UnhealthyCluster | NotEnoughStartedMembers):
         return Failure(Fate.REFUSED, is_transient=True)

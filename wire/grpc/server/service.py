@@ -16,13 +16,13 @@ from typing import Any, Protocol
 
 from trioetcd.wire.back_pressure.backlog import LIST_BYTES, Account, Backlog, Backlogs
 from trioetcd.wire.errors import EtcdError, Refused, Status
-from trioetcd.wire.grpc.metadata import Metadata, first
+from trioetcd.wire.grpc.metadata import CLIENT_VERSION, Metadata, first
 from trioetcd.wire.http1.uploads import Uploads
 from trioetcd.wire.net.network import Peer
 from trioetcd.wire.origins import Origins
 
 GRPC = b"application/grpc"
-CLIENT_VERSION, UNKNOWN_VERSION = "client-api-version", "unknown"  # metadata of etcd's clients
+UNKNOWN_VERSION = "unknown"  # of a client that names none
 KNOWN_VERSIONS, VERSION_LENGTH = 32, 32  # limits of the counters below; others count as unknown
 
 

@@ -151,6 +151,7 @@ async def test_every_socket_error(has_connected, autojump_clock):
     [
         (errors.NoLeader(), NOT_HERE),
         (errors.MemberDiskFull(), NOT_HERE),
+        (from_status(Status.UNAVAILABLE, "there is no connection available"), NOT_HERE),
         (errors.NotSupportedForLearner(), NEVER_HERE),
         (errors.TooManyRequests(), NOT_NOW),
         (errors.UnhealthyCluster(), NOT_NOW),

@@ -3,7 +3,8 @@
 import pytest
 
 from trioetcd.wire import errors
-from trioetcd.wire.grpc.server.go_retries import NEVER_SENT, as_sent
+from trioetcd.wire.grpc.go_clients import NEVER_SENT
+from trioetcd.wire.grpc.server.go_retries import as_sent
 from trioetcd.wire.grpc.server.service import Context
 from trioetcd.wire.net.network import Peer
 

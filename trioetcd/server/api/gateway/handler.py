@@ -31,7 +31,6 @@ from trioetcd.server.api.gateway.responses import (
 )
 from trioetcd.server.api.gateway.routes import ROUTES, Route
 from trioetcd.server.api.pipeline import sliced_work
-from trioetcd.server.api.pipeline.admission import wants_leader
 from trioetcd.server.api.pipeline.clients import Clients, FairLimiter
 from trioetcd.server.api.pipeline.reads import LISTS_AT_ONCE
 from trioetcd.wire.back_pressure.backlog import LONG_BYTES, Account, Backlog
@@ -39,6 +38,7 @@ from trioetcd.wire.back_pressure.request_limits import LARGE_BYTES
 from trioetcd.wire.errors import EtcdError, Refused, Status, TooManyOperations
 from trioetcd.wire.grpc.framing import too_large
 from trioetcd.wire.grpc.local.unary import call_unary
+from trioetcd.wire.grpc.metadata import wants_leader
 from trioetcd.wire.grpc.server.service import Context, Method, Registry, stamped
 from trioetcd.wire.http import HTTPRequest, HTTPResponse, ResponseHolder
 from trioetcd.wire.pb.etcdserverpb import TxnRequest
