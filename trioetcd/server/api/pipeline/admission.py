@@ -20,9 +20,11 @@ from trioetcd.actors.kernel import Reply
 from trioetcd.actors.mvcc.checks import DEFAULT_BYTES
 from trioetcd.actors.raft.status import RaftStatus
 from trioetcd.server.api.pipeline.permissions import Permissions
+from trioetcd.server.api.pipeline.reopened_streams import ReopenedStreams
 from trioetcd.server.api.pipeline.request_parser import parse_flat
 from trioetcd.server.api.pipeline.response_sizes import returns
 from trioetcd.wire.errors import (
+    MEMBER_REFUSALS,
     EtcdError,
     MemberDamaged,
     MemberDiffers,
@@ -32,7 +34,7 @@ from trioetcd.wire.errors import (
     NotSupportedForLearner,
     damaged_midway,
 )
-from trioetcd.wire.grpc.metadata import Metadata
+from trioetcd.wire.grpc.metadata import wants_leader
 from trioetcd.wire.grpc.server.service import (
     BatchHandler,
     Context,
@@ -44,7 +46,6 @@ from trioetcd.wire.grpc.server.service import (
 from trioetcd.wire.pb import etcdserverpb
 from trioetcd.wire.support.timing import Histogram
 
-REQUIRES_LEADER = "hasleader"  # metadata; its value must be `true`
 TIMEOUTS_WITHOUT_LEADER = 3  # election timeouts; streams that require a leader then close; etcd's
 ENGINE_BYTES = 12 * 4096  # size of an empty LMDB file beyond that of an empty bbolt file
 ALARMED_BYTES = 1 << 20  # of writes that are proposed during one NOSPACE alarm
@@ -93,6 +94,7 @@ class Gate:
         self._streams: dict[Abort, None] = {}  # streams that require a leader
         self._other_streams: dict[Abort, None] = {}
         self._has_streams = trio.Event()
+        self._reopened = ReopenedStreams(TIMEOUTS_WITHOUT_LEADER * election_timeout)
 
     @property
     def is_open(self) -> bool:
@@ -171,6 +173,15 @@ class Gate:
         if not self._status.leader and wants_leader(call.context.metadata):
             raise NoLeader
 
+    def _check_stream(self, context: Context) -> None:
+        """Raises EtcdError."""
+        if self._is_learner(context.path) and context.path != _SNAPSHOT:
+            raise NotSupportedForLearner
+        if self.is_aside and context.path != _SNAPSHOT:
+            raise MemberDiskFull
+        if wants_leader(context.metadata) and not self._status.leader:
+            raise NoLeader
+
     def unary(
         self, handler: Callable[[UnaryCall], Awaitable[bytes]]
     ) -> Callable[[UnaryCall], Awaitable[bytes]]:
@@ -188,12 +199,10 @@ class Gate:
         self, handler: Callable[[ServerStream], Awaitable[None]]
     ) -> Callable[[ServerStream], Awaitable[None]]:
         async def checked(stream: ServerStream) -> None:
-            if self._is_learner(stream.context.path) and stream.context.path != _SNAPSHOT:
-                raise NotSupportedForLearner
-            if self.is_aside and stream.context.path != _SNAPSHOT:
-                raise MemberDiskFull
-            if wants_leader(stream.context.metadata) and not self._status.leader:
-                raise NoLeader
+            try:
+                self._check_stream(stream.context)
+            except MEMBER_REFUSALS as refusal:
+                raise await self._reopened.error_for(stream, refusal) from None
             scope, errors = trio.CancelScope(), []
 
             def abort(error: EtcdError) -> None:
@@ -284,10 +293,6 @@ class GatedRegistry(Registry):
     def unreadable_response(self) -> EtcdError:
         self._gate.unreadable_row()
         return damaged_midway()
-
-
-def wants_leader(metadata: Metadata) -> bool:
-    return metadata.get(REQUIRES_LEADER, ())[:1] == (b"true",)
 
 
 def _is_served_by_learners(call: UnaryCall) -> bool:
