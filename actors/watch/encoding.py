@@ -73,16 +73,16 @@ def _reason_field(reason: str) -> bytes:
     return b"\x32" + encode(len(text)) + text  # field 6, cancel_reason
 
 
-def denied_fields(unsent_revision: int, *, reads_reason: bool) -> bytes:
-    """Return the fields that cancel a watch whose user has lost the permission.
+def ending_fields(reason: str, unsent_revision: int, *, reads_reason: bool) -> bytes:
+    """Return the fields that cancel an open watch for a reason that etcd does not have.
 
     etcd cancels an open watch only after a compaction.  So Go's client drops a cancellation without
     a compact revision, and Go's proxy ignores it.  Unless a client is known to read the reason, it
     therefore also gets the first revision that it was not sent, and can resume there without a gap.
     """
     if reads_reason:
-        return canceled_fields(DENIED)
-    return compacted_fields(max(unsent_revision, 1)) + _reason_field(DENIED)
+        return canceled_fields(reason)
+    return compacted_fields(max(unsent_revision, 1)) + _reason_field(reason)
 
 
 def go_error_text(error: EtcdError) -> str:

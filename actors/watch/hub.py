@@ -27,7 +27,7 @@ from trioetcd.actors.watch.encoding import (
     Header,
     compacted_fields,
     cut,
-    denied_fields,
+    ending_fields,
     frame,
     frames,
     id_field,
@@ -35,7 +35,7 @@ from trioetcd.actors.watch.encoding import (
 )
 from trioetcd.actors.watch.key_interest import Interest, Interests
 from trioetcd.actors.watch.shared_pieces import PIECE_BYTES, SharedPieces
-from trioetcd.actors.watch.watcher import ProgressSchedule, Reader, State, Stream, Watcher
+from trioetcd.actors.watch.watcher import ProgressSchedule, Reader, Receiver, State, Stream, Watcher
 from trioetcd.wire.back_pressure.backlog import SHARED_BYTES
 from trioetcd.wire.errors import Refused, Status, TooManyRequests
 from trioetcd.wire.pb import etcdserverpb
@@ -157,7 +157,8 @@ class WatchSet:
         watch_id = request.watch_id
         if watch_id and watch_id in stream.watchers:
             return self.refuse(stream, DUPLICATE_ID)
-        if len(stream.watchers) >= WATCHERS_PER_STREAM:
+        is_excess = len(stream.watchers) >= WATCHERS_PER_STREAM
+        if is_excess and stream.receiver is not Receiver.GO_PROXY:
             return self.refuse(stream, TooManyRequests.text)
         watch_id = watch_id or stream.free_id()
         present = self.store.revision
@@ -171,6 +172,8 @@ class WatchSet:
             self.progress_schedule.add(watcher, now)
         self._answer(stream, watcher.id_field + CREATED, present)  # clients resume after it
         self._place(watcher)
+        if is_excess:
+            self._end(watcher, TooManyRequests.text)
 
     def _first_revision(self, start: int, present: int) -> int:
         """Return the first revision that a watch receives.
@@ -268,27 +271,38 @@ class WatchSet:
         if stream.is_closed:
             return
         if readable is None:
-            self._end_unidentified(stream)
-            yield
+            yield from self._end_unidentified(stream)
             return
         for watcher in list(stream.watchers.values()):
             end = OPEN_END if watcher.end is None else watcher.end
             if watcher.state is not State.COMPACTED and not readable.cover(watcher.key, end):
                 if is_guessed:
-                    self._end_unidentified(stream)
+                    yield from self._end_unidentified(stream)
                     return
-                is_synced = watcher.state is State.SYNCED
-                unsent = self.position + 1 if is_synced else watcher.next_revision
-                denial = denied_fields(unsent, reads_reason=stream.reads_reasons)
-                self._forget(watcher)
-                self._answer(stream, watcher.id_field + denial)
+                self._end(watcher, DENIED)
             yield
 
-    def _end_unidentified(self, stream: Stream) -> None:
-        """End a stream in such a way that its client logs in, and resumes its watches."""
+    def _end_unidentified(self, stream: Stream) -> Iterator[None]:
+        """End a stream in such a way that its client logs in, and resumes its watches.
+
+        Go's proxy cannot log in, and would drop the refusals.  So its watches are cancelled first.
+        """
+        if stream.receiver is Receiver.GO_PROXY:
+            for watcher in list(stream.watchers.values()):
+                if watcher.state is not State.COMPACTED:
+                    self._end(watcher, UNIDENTIFIED)
+                yield
         stream.is_closed = True
         stream.sink.stop(Refused(Status.UNAVAILABLE, UNIDENTIFIED))
         self.close(stream)
+        yield
+
+    def _end(self, watcher: Watcher, reason: str) -> None:
+        """Cancel a watch for a reason that etcd does not have, so that its client notices."""
+        unsent = self.position + 1 if watcher.state is State.SYNCED else watcher.next_revision
+        fields = ending_fields(reason, unsent, reads_reason=watcher.stream.receiver is Receiver.OWN)
+        self._forget(watcher)
+        self._answer(watcher.stream, watcher.id_field + fields)
 
     # -- Collections of watchers
 

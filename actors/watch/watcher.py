@@ -66,6 +66,14 @@ class State(Enum):
     COMPACTED = "compacted"  # cancelled by compaction; only its id is still in use
 
 
+class Receiver(Enum):
+    """The kind of client of a stream, which decides how it can be told that a watch has ended."""
+
+    OWN = "own"  # trioetcd's client, which reads the reason of any cancellation
+    OTHER = "other"  # it may drop a cancellation that has no compact revision, as Go's client does
+    GO_PROXY = "go-proxy"  # it also drops a refusal, and leaves the watch of its client silent
+
+
 class Reader:
     """The user of some streams; see `access.py`."""
 
@@ -93,7 +101,7 @@ class Stream:
         "notified",
         "number",
         "reader",
-        "reads_reasons",
+        "receiver",
         "sink",
         "watchers",
     )
@@ -103,7 +111,7 @@ class Stream:
         self.client = client
         self.number = number
         self.reader: Reader | None = None
-        self.reads_reasons = False  # of cancellations; see `denied_fields`
+        self.receiver = Receiver.OTHER
         self.is_closed = False  # the client has gone, or the hub has stopped
         self.watchers: dict[int, Watcher] = {}
         self.next_id = 0

@@ -21,7 +21,7 @@ from trioetcd.actors.watch.encoding import (
     DENIED,
     NO_ID,
     compacted_fields,
-    denied_fields,
+    ending_fields,
     frame,
     id_field,
 )
@@ -89,7 +89,7 @@ class Client:
 
     sink: Sink
     credentials: Headers
-    reads_reasons: bool = False  # of cancellations; see `denied_fields`
+    reads_reasons: bool = False  # of cancellations; see `ending_fields`
     user: User = ""  # of its next watcher
     watchers: dict[int, Watcher] = field(default_factory=dict)  # by id
     next_id: int = 0
@@ -309,7 +309,7 @@ class Sharing:
         for watcher in list(feed.watchers if feed.owner else feed.users):
             if watcher.source is not None:
                 unsent = max(watcher.next, watcher.source.next)
-                denial = denied_fields(unsent, reads_reason=watcher.client.reads_reasons)
+                denial = ending_fields(DENIED, unsent, reads_reason=watcher.client.reads_reasons)
                 self._end(watcher, header, denial)
 
     def _compacted(self, feed: Feed, response: pb.WatchResponse) -> None:

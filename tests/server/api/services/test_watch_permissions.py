@@ -287,10 +287,11 @@ async def test_observe_ends_with_its_permission(node, autojump_clock):
         assert isinstance(call.error, PermissionDenied)
 
 
+@pytest.mark.parametrize("agent", [b"trioetcd", b"grpc-go/1.82.1"])
 async def test_observe_ends_as_unavailable_when_authentication_is_enabled(
-    open_member, autojump_clock
+    open_member, agent: bytes, autojump_clock
 ):
-    async with calling(Caller(open_member), OBSERVE) as call:
+    async with calling(with_certificate(open_member, "", user_agent=agent), OBSERVE) as call:
         call.add_requests([v3electionpb.LeaderRequest(name=b"a").SerializeToString()])
         assert await call.messages() == []
         await done(Caller(open_member), "AuthEnable")

@@ -12,6 +12,7 @@ from functools import partial
 import trio
 
 from trioetcd.actors.watch.encoding import DENIED
+from trioetcd.actors.watch.hub import UNIDENTIFIED
 from trioetcd.server.api.pipeline.dispatcher import Batch, ProposalsDispatcher
 from trioetcd.server.api.pipeline.local_calls import Caller, Relay
 from trioetcd.server.api.pipeline.proposals import Proposals
@@ -118,7 +119,8 @@ class WatchResponses:
     async def __anext__(self) -> etcdserverpb.WatchResponse:
         while (message := await self._stream.next()) is not None:
             response = self._caller.parse(etcdserverpb.WatchResponse, message)
-            if response.canceled:
+            # After UNIDENTIFIED, the stream ends with the error that tells the client to log in.
+            if response.canceled and response.cancel_reason != UNIDENTIFIED:
                 if response.cancel_reason == DENIED and not response.created:
                     raise PermissionDenied
                 if response.compact_revision:

@@ -21,13 +21,14 @@ from trioetcd.actors.kernel import ActorStopped, Continuation
 from trioetcd.actors.watch.actor import Requests, WatchHub
 from trioetcd.actors.watch.encoding import go_error_text
 from trioetcd.actors.watch.hub import FromArrival, Request
-from trioetcd.actors.watch.watcher import Stream
+from trioetcd.actors.watch.watcher import Receiver, Stream
 from trioetcd.server.api.pipeline.clients import Client
 from trioetcd.server.api.pipeline.permissions import NotYetApplied, Permissions
 from trioetcd.server.api.pipeline.reads import Reads
 from trioetcd.server.api.pipeline.request_parser import parse_streamed
 from trioetcd.wire.errors import Compacted, EtcdError, Stopped
-from trioetcd.wire.grpc.metadata import is_own_client
+from trioetcd.wire.grpc.go_clients import is_go_proxy
+from trioetcd.wire.grpc.metadata import Metadata, is_own_client
 from trioetcd.wire.grpc.server.service import Registry, ServerStream, Stamped
 from trioetcd.wire.grpc.server.streaming_call import consume
 from trioetcd.wire.pb import etcdserverpb
@@ -61,7 +62,7 @@ class WatchService:
         async with trio.open_nursery() as nursery:
             sink = StreamSink(stream, client, nursery, lambda: self._hub.unblock(hub_stream))
             hub_stream: Stream = self._hub.open(sink, client)
-            hub_stream.reads_reasons = is_own_client(stream.context.metadata)
+            hub_stream.receiver = _receiver(stream.context.metadata)
             client.watch_streams += 1
             try:
                 self._hub.readers.add(hub_stream, self._permissions.certified_name(stream.context))
@@ -153,6 +154,12 @@ class WatchService:
         else:
             self._note_user(stream, hub_stream, user)
             await self._send(stream, hub_stream, request)
+
+
+def _receiver(metadata: Metadata) -> Receiver:
+    if is_own_client(metadata):
+        return Receiver.OWN
+    return Receiver.GO_PROXY if is_go_proxy(metadata) else Receiver.OTHER
 
 
 class StreamSink:
