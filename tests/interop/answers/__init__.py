@@ -1,0 +1,1 @@
+"""What applications see of the answers that trioetcd gives and etcd never does."""
