@@ -6,8 +6,7 @@ Source: github.com/dustin/go-humanize (bytes.go), github.com/olekukonko/tablewri
 import re
 from collections.abc import Iterator, Sequence
 from dataclasses import dataclass
-from itertools import compress, count, zip_longest
-from operator import ne
+from itertools import zip_longest
 
 from trioetcd.cli.errors import CommandFailed, Exit
 from trioetcd.wire.support.hints import hinted
@@ -173,9 +172,3 @@ def shortened(value: bytes, omitted: int = 0) -> str:
     """
     text, size = printable(value[:SHORTENED_BYTES]), len(value) + omitted
     return text if len(text) <= SHOWN_VALUE else f"{text[:SHOWN_VALUE]}… ({size} bytes)"
-
-
-def common_length[Text: (str, bytes)](one: Text, other: Text) -> int:
-    """The length of the longest prefix that both have."""
-    differences = compress(count(), map(ne, one, other, strict=False))
-    return next(differences, min(len(one), len(other)))

@@ -17,7 +17,7 @@ from tests.interop.crossing.scenario import Clients, Commands
 from tests.interop.crossing.script import open_script
 from tests.interop.crossing.setups import SETUPS, Setup
 from trioetcd.cli.ctl.command import all_commands
-from trioetcd.cli.formatting import common_length
+from trioetcd.cli.tools.common_prefix import common_length
 
 # The beginnings of commands that may differ from the last release where that release differs from
 # the model.  The changelog announces each correction.

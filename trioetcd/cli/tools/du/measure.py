@@ -34,7 +34,7 @@ from trioetcd.cli.ctl.watchdog import unless_stalled
 from trioetcd.cli.du.ledger import NoLedger, open_ledger
 from trioetcd.cli.du.report import Measurement
 from trioetcd.cli.errors import CommandFailed
-from trioetcd.cli.formatting import common_length
+from trioetcd.cli.tools.common_prefix import common_length
 from trioetcd.client import Client, KeyValue, WatchCompacted
 from trioetcd.client.values import ALL, prefix_end, prefix_range
 from trioetcd.wire.errors import Compacted, EtcdError, PermissionDenied

@@ -6,7 +6,8 @@ shortly before the place where the line differs from the most similar changed li
 
 from itertools import pairwise
 
-from trioetcd.cli.formatting import common_length, printable
+from trioetcd.cli.formatting import printable
+from trioetcd.cli.tools.common_prefix import common_length
 from trioetcd.cli.tools.ui.protocol import JSONObject
 from trioetcd.cli.tools.values.value_views import compare
 
