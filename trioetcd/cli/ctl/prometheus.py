@@ -5,6 +5,7 @@ from collections.abc import Iterator
 from dataclasses import dataclass, field
 
 GO = "etcd_server_go_version"  # a metric that only etcd has
+BUILD_INFO = "trioetcd_build_info"  # a metric that only trioetcd has
 _LINE = re.compile(r"([A-Za-z_:][\w:]*)(?:\{(.*)\})? (\S+)")
 _LABEL = re.compile(r'(\w+)="((?:[^"\\]|\\.)*)"')
 

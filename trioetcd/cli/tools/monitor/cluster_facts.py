@@ -18,7 +18,7 @@ from dataclasses import dataclass, field, replace
 from enum import Enum, auto
 
 from trioetcd.cli.ctl.endpoints import reports_other_keys
-from trioetcd.cli.ctl.prometheus import GO, Samples
+from trioetcd.cli.ctl.prometheus import BUILD_INFO, GO, Samples
 from trioetcd.cli.ctl.reasons import TIMEOUTS, cause_of
 from trioetcd.cli.ctl.watchdog import disk_stall
 from trioetcd.cli.tools.monitor.client_stats import ClientStats
@@ -130,7 +130,7 @@ class MemberFacts:
             return ""
         if GO in self.metrics.values:
             return f"etcd {self.status.version}"
-        labels = dict(next(iter(self.metrics.values.get("trioetcd_build_info", ())), ()))
+        labels = dict(next(iter(self.metrics.values.get(BUILD_INFO, ())), ()))
         return f"trioetcd {labels['version']}" if "version" in labels else ""
 
 
