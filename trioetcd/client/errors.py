@@ -38,7 +38,9 @@ from trioetcd.wire.errors import (
     UserEmpty,
 )
 from trioetcd.wire.grpc.client import errors as client_errors
+from trioetcd.wire.grpc.client.errors import UNEXPLAINED, Breakdown, Unavailable, has_not_connected
 from trioetcd.wire.grpc.client.failures import Fate, classify
+from trioetcd.wire.net.connection_problems import ConnectionProblem
 from trioetcd.wire.tls.factory import TLSError
 
 log = logging.getLogger("trioetcd.client")  # for errors that have no caller to be raised to
@@ -198,11 +200,28 @@ def fate_of_write(error: EtcdError) -> EtcdError:
     """The error to raise for a write that failed with this one."""
     fate = classify(error).fate
     if fate is Fate.UNSEEN:
-        return NotApplied(error.status, str(error))
+        return _caused_by(error, NotApplied)
     # Programs catch a write's "no leader" as MaybeApplied, which errs on the safe side.
     if fate is Fate.UNKNOWN or isinstance(error, NoLeader):
-        return MaybeApplied(error.status, str(error))
+        return _caused_by(error, MaybeApplied)
     return error
+
+
+def _caused_by(error: EtcdError, kind: type[NotApplied | MaybeApplied]) -> EtcdError:
+    fate = kind(error.status, str(error))
+    fate.__cause__ = error
+    return fate
+
+
+def breakdown_of(error: EtcdError) -> Breakdown:
+    """How the connection of a read or a write has failed, if that is what the error reports."""
+    failure = _of_attempt(error)
+    return failure.breakdown if isinstance(failure, Unavailable) else UNEXPLAINED
+
+
+def _of_attempt(error: EtcdError) -> BaseException | None:
+    """The error as it was before `fate_of_write`."""
+    return error.__cause__ if isinstance(error, NotApplied | MaybeApplied) else error
 
 
 _MODULES = {__name__, client_errors.__name__, wire_errors.__name__, EtcdError.__module__}
@@ -221,16 +240,15 @@ BadURL.__module__ = TLSError.__module__ = InvalidSettings.__module__ = "trioetcd
 RetryLater.__module__ = DoNotRetry.__module__ = "trioetcd.errors"
 
 
-# Part of a connection error's message, and its hint; the first that fits is used.
-_OF_CONNECTIONS = {
-    "connect: connection refused": "Nothing listens there: is a server running at this address?",
-    "connect: no such file or directory": "There is no such socket: is a server running there?",
-    "no such host": "The DNS lookup found no host with this name.",
-    "signed by unknown authority": "Pass the server's CA: tls=TLSSettings(trusted_ca_file=…).",
-    "tls: certificate required": "The server asks for a certificate: "
+_DIALING_HINTS = {
+    ConnectionProblem.REFUSED: "Nothing listens there: is a server running at this address?",
+    ConnectionProblem.NO_SOCKET: "There is no such socket: is a server running there?",
+    ConnectionProblem.UNKNOWN_HOST: "The DNS lookup found no host with this name.",
+    ConnectionProblem.UNKNOWN_AUTHORITY: "Pass the server's CA: "
+    "tls=TLSSettings(trusted_ca_file=…).",
+    ConnectionProblem.ALERT_CERTIFICATE_REQUIRED: "The server asks for a certificate: "
     "tls=TLSSettings(client_cert_file=…, client_key_file=…).",
-    "handshake failed: EOF": "The server may not use TLS.  If so, its URL is http://…",
-    "error reading from server: EOF": "The server may require TLS.  If so, its URL is https://…",
+    ConnectionProblem.EOF: "The server may not use TLS.  If so, its URL is http://…",
 }
 
 
@@ -251,7 +269,9 @@ def _advice(error: EtcdError, user: str) -> str:
         return f"No role of the user {user!r} permits this: see `client.auth.grant`."
     if isinstance(error, PermissionDenied):  # etcd 3.5's answer to a watch without a user
         return "This client has no user: pass `user=` and `password=` to open_client."
-    text = str(error)
-    if not text.startswith("connection error:"):
+    if not has_not_connected(_of_attempt(error)):
         return ""
-    return next((advice for said, advice in _OF_CONNECTIONS.items() if said in text), "")
+    problem, was_reading = breakdown_of(error)
+    if problem is ConnectionProblem.EOF and was_reading:
+        return "The server may require TLS.  If so, its URL is https://…"
+    return _DIALING_HINTS.get(problem, "")

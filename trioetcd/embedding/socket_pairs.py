@@ -5,6 +5,7 @@ from math import inf
 
 import trio
 
+from trioetcd.wire.net.connection_problems import ConnectionProblem
 from trioetcd.wire.net.network import Address, NetworkError
 
 
@@ -35,7 +36,8 @@ class SocketPairs(trio.abc.Listener[trio.abc.Stream]):
         except trio.RunFinishedError:
             near.close()
             trio.socket.socket(fileno=descriptor).close()
-            raise NetworkError(errno.ECONNREFUSED, "the embedded member has stopped") from None
+            message = "the embedded member has stopped"  # no address was dialed
+            raise NetworkError(errno.ECONNREFUSED, message, ConnectionProblem.OTHER) from None
         return trio.SocketStream(near)
 
     def _arrive(self, descriptor: int) -> None:

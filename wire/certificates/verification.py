@@ -34,6 +34,14 @@ class CertificateRejected(Exception):
     """The certificate is not valid for the purpose; `str` is Go's error message."""
 
 
+class UnknownAuthority(CertificateRejected):
+    """No chain of signatures leads to a trusted certificate."""
+
+
+class Expired(CertificateRejected):
+    """The certificate, or one of its issuers, has expired or is not valid yet."""
+
+
 class Purpose(Enum):
     """The use of a certificate; the value is the extended key usage that it needs."""
 
@@ -150,27 +158,28 @@ class _ChainSearch:
         self._roots = roots
         self._now = now
         self._signature_checks = 1  # the root's
-        self._error = UNKNOWN_AUTHORITY  # why the latest candidate was rejected
+        # Why the latest candidate was rejected.
+        self._error: CertificateRejected = UnknownAuthority(UNKNOWN_AUTHORITY)
 
     def best_chain(self, purpose: Purpose, host: str | None) -> VerifiedChain:
         """Raises CertificateRejected."""
         leaf = self._leaf
         if not leaf.is_valid_at(self._now):
-            raise CertificateRejected(EXPIRED)
+            raise Expired(EXPIRED)
         deprecated = None
         for chain in [[leaf]] if leaf in self._roots.named(leaf.subject) else self._extend([leaf]):
             try:
                 verified = _validate(chain, self._intermediates, purpose, host)
             except CertificateRejected as rejection:
-                self._error = str(rejection)
+                self._error = rejection
             except Malformed as error:
-                self._error = f"x509: malformed certificate: {error}"
+                self._error = CertificateRejected(f"x509: malformed certificate: {error}")
             else:
                 if not verified.deprecations:
                     return verified
                 deprecated = deprecated or verified
         if deprecated is None:
-            raise CertificateRejected(self._error)
+            raise self._error
         return deprecated
 
     def _extend(self, chain: Chain) -> Iterator[Chain]:
@@ -185,7 +194,7 @@ class _ChainSearch:
                 continue
             self._signature_checks += 1
             if self._signature_checks > MAX_SIGNATURE_CHECKS:
-                self._error = "x509: too many signatures to check for a chain"
+                self._error = CertificateRejected("x509: too many signatures to check for a chain")
                 return
             if self._has_issued(issuer, child):
                 yield from self._extend([*chain, issuer])
@@ -195,10 +204,10 @@ class _ChainSearch:
             if not child.is_signed_by(issuer):
                 return False
         except Malformed as error:
-            self._error = f"{UNKNOWN_AUTHORITY} (its key is malformed: {error})"
+            self._error = UnknownAuthority(f"{UNKNOWN_AUTHORITY} (its key is malformed: {error})")
             return False
         if not issuer.is_valid_at(self._now):
-            self._error = EXPIRED
+            self._error = Expired(EXPIRED)
             return False
         return True
 

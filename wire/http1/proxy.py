@@ -17,6 +17,7 @@ import trio
 
 from trioetcd.wire.errors import BadURL
 from trioetcd.wire.net.network import Address, LookupFailed, Network, NetworkError, look_up
+from trioetcd.wire.tls.errors import problem_of
 
 PROXY_VARIABLES = ("grpc_proxy", "HTTPS_PROXY", "https_proxy")  # the first that is not empty counts
 NO_PROXY_VARIABLES = ("no_grpc_proxy", "NO_PROXY", "no_proxy")
@@ -113,7 +114,8 @@ class ProxiedNetwork:
                 raise
         except (OSError, trio.BrokenResourceError) as error:
             why = str(error) or "the connection broke"
-            raise NetworkError(None, f"{self.name()}: {why}; {_way_around(address)}") from error
+            message = f"{self.name()}: {why}; {_way_around(address)}"
+            raise NetworkError(None, message, problem_of(error)) from error
         return stream
 
 

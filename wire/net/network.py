@@ -7,6 +7,7 @@ Source: Go's net package (Listen, Dial); etcd client/pkg/transport/listener.go.
 """
 
 import codecs
+import errno
 import ipaddress
 import os
 import socket
@@ -22,6 +23,7 @@ import trio
 
 from trioetcd.wire.errors import BadURL, EtcdError
 from trioetcd.wire.net import resolver, url_errors
+from trioetcd.wire.net.connection_problems import ConnectionProblem
 from trioetcd.wire.net.lookups import shared_in_run
 from trioetcd.wire.support.portability import os_sockets
 from trioetcd.wire.support.sandbox import sandbox_hint
@@ -40,8 +42,21 @@ _TCP_FAMILIES = (socket.AF_INET, socket.AF_INET6)
 codecs.lookup("idna")
 
 
+_PROBLEMS: dict[int | None, ConnectionProblem] = {  # by errno
+    errno.ECONNREFUSED: ConnectionProblem.REFUSED,
+    errno.ENOENT: ConnectionProblem.NO_SOCKET,
+}
+
+
 class NetworkError(OSError):
     """Listening or connecting failed; `str` and `strerror` are one line in Go's words."""
+
+    def __init__(
+        self, code: int | None, message: str, problem: ConnectionProblem | None = None
+    ) -> None:
+        """`code` is the errno, from which the `problem` follows unless that is given."""
+        super().__init__(code, message)
+        self.problem = problem or _PROBLEMS.get(code, ConnectionProblem.OTHER)
 
     def __str__(self) -> str:
         return self.strerror or ""
@@ -208,7 +223,7 @@ class RealNetwork:
                 return [await UnixListener.open(address.path)]
             return [await self._listen_tcp(address)]
         except (socket.gaierror, UnicodeError) as error:
-            raise NetworkError(None, f"listen tcp: {_lookup_message(address, error)}") from error
+            raise _lookup_error(NetworkError, "listen", address, error) from error
         except OSError as error:
             message = f"listen {_kind(address)} {address}: bind: {reason(error)}"
             message += sandbox_hint(error, address.path)
@@ -242,7 +257,7 @@ class RealNetwork:
         try:
             return await _addresses_of(address.host or "localhost")
         except (OSError, UnicodeError) as error:
-            raise LookupFailed(None, f"dial tcp: {_lookup_message(address, error)}") from error
+            raise _lookup_error(LookupFailed, "dial", address, error) from error
 
     async def connect(self, address: Address) -> trio.abc.Stream:
         hosts = await self.look_up(address)
@@ -252,7 +267,7 @@ class RealNetwork:
                 return await trio.open_unix_socket(address.path)
             stream = await _connect_to_any(hosts, address.port)
         except UnicodeError as error:
-            raise NetworkError(None, f"dial tcp: {_lookup_message(address, error)}") from error
+            raise _lookup_error(NetworkError, "dial", address, error) from error
         except OSError as error:
             raise _dial_error(address, error) from error
         keep_alive(stream)
@@ -374,17 +389,19 @@ def _dial_error(address: Address, error: OSError) -> NetworkError:
             break
         cause = inner
     if isinstance(cause, socket.gaierror):
-        return NetworkError(None, f"dial tcp: {_lookup_message(address, cause)}")
+        return _lookup_error(NetworkError, "dial", address, cause)
     message = f"dial {_kind(address)} {address}: connect: {reason(cause)}"
     return NetworkError(getattr(cause, "errno", None), message)
 
 
-def _lookup_message(address: Address, error: OSError | UnicodeError) -> str:
-    """Describe a failed lookup; a UnicodeError means an impossible name, such as `a..b`."""
-    unknown = (socket.EAI_NONAME, socket.EAI_NODATA)
-    if isinstance(error, UnicodeError) or error.errno in unknown:
-        return f"lookup {address.host}: no such host"
-    return f"lookup {address.host}: {error.strerror}"
+def _lookup_error(
+    kind: type[NetworkError], operation: str, address: Address, error: OSError | UnicodeError
+) -> NetworkError:
+    """Translate a failed lookup; a UnicodeError means an impossible name, such as `a..b`."""
+    what = f"{operation} tcp: lookup {address.host}"
+    if isinstance(error, UnicodeError) or error.errno in (socket.EAI_NONAME, socket.EAI_NODATA):
+        return kind(None, f"{what}: no such host", ConnectionProblem.UNKNOWN_HOST)
+    return kind(None, f"{what}: {error.strerror}")
 
 
 def reason(error: BaseException) -> str:

@@ -19,21 +19,19 @@ from trioetcd.wire.certificates.asn1 import Malformed
 from trioetcd.wire.certificates.certificate import DIGITAL_SIGNATURE, Certificate, parse_certificate
 from trioetcd.wire.certificates.names import OwnerNames
 from trioetcd.wire.certificates.verification import (
-    EXPIRED,
-    UNKNOWN_AUTHORITY,
     CertificateRejected,
     Deprecation,
+    Expired,
     Purpose,
     Roots,
+    UnknownAuthority,
     deprecations_of,
     verify_chain,
 )
+from trioetcd.wire.net.connection_problems import ConnectionProblem
 from trioetcd.wire.support.log import Log
-from trioetcd.wire.tls.engine import TLSEngine, defer_verification
+from trioetcd.wire.tls.engine import TLSEngine, defer_verification, reasons_of
 from trioetcd.wire.tls.errors import (
-    BAD_CERTIFICATE,
-    CERTIFICATE_EXPIRED,
-    UNKNOWN_CA,
     PeerRefused,
     TLSError,
 )
@@ -62,6 +60,13 @@ KEPT_OLD = "failed to reload TLS files; kept old certificates"
 CRL_UNUSABLE = "rejecting all certificates until the revocation list is usable"
 
 _VERSIONS = {"TLS1.2": SSL.TLS1_2_VERSION, "TLS1.3": SSL.TLS1_3_VERSION}
+# OpenSSL's reasons for a private key that does not belong to the certificate.
+_WRONG_KEY = {
+    "key type mismatch",
+    "key values mismatch",
+    "no certificate assigned",
+    "private key mismatch",
+}
 
 
 class Endpoint:
@@ -178,7 +183,7 @@ class Endpoint:
         except crypto.Error as error:
             raise TLSError(f"x509: malformed certificate in {cert_file.name}: {error}") from error
         except SSL.Error as error:
-            if "mismatch" in str(error) or "no certificate assigned" in str(error):
+            if _WRONG_KEY.intersection(reasons_of(error)):
                 raise TLSError("tls: private key does not match public key") from error
             names = f"{cert_file.name} with {key_file.name}"
             raise TLSError(f"tls: cannot use {names}: {error}") from error
@@ -234,8 +239,8 @@ class Endpoint:
         try:
             return verify_chain(sent, roots, now, purpose, server_name).deprecations
         except CertificateRejected as error:
-            alert = _alert_for(str(error))
-            raise PeerRefused(f"tls: failed to verify certificate: {error}", alert) from error
+            message = f"tls: failed to verify certificate: {error}"
+            raise PeerRefused(message, _problem_with(error)) from error
 
     @cached_property
     def _system_roots(self) -> Roots:
@@ -371,8 +376,9 @@ def _choose_protocol(_: SSL.Connection, offered: list[bytes]) -> bytes:
     return next((name for name in ours if name in offered), none)
 
 
-def _alert_for(rejection: str) -> int:
-    """The alert with which Go's crypto/tls tells a client why its certificate is rejected."""
-    if rejection.startswith(UNKNOWN_AUTHORITY):
-        return UNKNOWN_CA
-    return CERTIFICATE_EXPIRED if rejection == EXPIRED else BAD_CERTIFICATE
+def _problem_with(rejection: CertificateRejected) -> ConnectionProblem:
+    if isinstance(rejection, UnknownAuthority):
+        return ConnectionProblem.UNKNOWN_AUTHORITY
+    if isinstance(rejection, Expired):
+        return ConnectionProblem.EXPIRED_CERTIFICATE
+    return ConnectionProblem.INVALID_CERTIFICATE

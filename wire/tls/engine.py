@@ -17,7 +17,8 @@ from cryptography.hazmat.primitives.kdf.hkdf import HKDFExpand
 from OpenSSL import SSL, crypto
 
 from trioetcd.wire.certificates.names import OwnerNames, parse_ip
-from trioetcd.wire.tls.errors import PeerRefused, TLSFailure, go_message
+from trioetcd.wire.net.connection_problems import ConnectionProblem
+from trioetcd.wire.tls.errors import PeerRefused, TLSFailure, failure_for
 from trioetcd.wire.tls.records import buffers_of, clear_errors
 from trioetcd.wire.tls.settings import RECORD_BYTES
 
@@ -231,14 +232,23 @@ def _sni(host: str) -> bytes:
 
 def _failure_of(error: SSL.Error) -> TLSFailure:
     if isinstance(error, SSL.SysCallError):
-        return TLSFailure("EOF")
-    return TLSFailure(go_message(next(iter(_protocol_errors(error)), "")))
+        return TLSFailure("EOF", ConnectionProblem.EOF)
+    return failure_for(next(iter(_protocol_errors(error)), ""))
 
 
 def _protocol_errors(error: SSL.Error) -> list[str]:
     """Return the reasons that OpenSSL's TLS layer gives; every fatal error has one."""
-    stack = error.args[0] if error.args and isinstance(error.args[0], list) else []
-    return [reason for library, _, reason in stack if library == "SSL routines"]
+    return [reason for library, _, reason in _error_stack(error) if library == "SSL routines"]
+
+
+def reasons_of(error: SSL.Error) -> list[str]:
+    """Return the reasons that all of OpenSSL's layers give."""
+    return [reason for _, _, reason in _error_stack(error)]
+
+
+def _error_stack(error: SSL.Error) -> list[tuple[str, str, str]]:
+    """Return the library, the function and the reason of each of OpenSSL's errors."""
+    return error.args[0] if error.args and isinstance(error.args[0], list) else []
 
 
 # -- Alerts

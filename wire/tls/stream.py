@@ -11,6 +11,7 @@ from typing import TYPE_CHECKING
 
 import trio
 
+from trioetcd.wire.net.connection_problems import ConnectionProblem
 from trioetcd.wire.net.streams import (
     SocketInput,
     WaitReadable,
@@ -62,8 +63,8 @@ class TLSStream(trio.abc.HalfCloseableStream):
         """Do the TLS handshake.  After a cancellation it may be called again.
 
         Raises:
-            trio.BrokenResourceError: it has failed; `handshake_words` gives the reason.  The peer
-                has been sent an alert.
+            trio.BrokenResourceError: it has failed; see `handshake_words` and `problem_of`.  The
+                peer has been sent an alert.
         """
         with self._one_sender(), self._one_receiver():
             self._check_open()
@@ -78,7 +79,7 @@ class TLSStream(trio.abc.HalfCloseableStream):
                 if not self._is_ready:
                     received = await self._receive(RECEIVE_BYTES)
                     if not received:
-                        raise _eof_error("EOF")
+                        raise _eof_error("EOF", ConnectionProblem.EOF)
                     self.engine.feed(bytes(received))
             await trio.lowlevel.checkpoint_if_cancelled()
 
@@ -127,7 +128,7 @@ class TLSStream(trio.abc.HalfCloseableStream):
         if received:
             self.engine.feed(received)
         elif received is not None:
-            raise _eof_error("unexpected EOF")
+            raise _eof_error("unexpected EOF", ConnectionProblem.OTHER)
         try:
             data = self.engine.read(limit)
         except TLSFailure as failure:
@@ -298,8 +299,8 @@ class TLSStream(trio.abc.HalfCloseableStream):
             self._is_receiving = False
 
 
-def _eof_error(message: str) -> trio.BrokenResourceError:
+def _eof_error(message: str, problem: ConnectionProblem) -> trio.BrokenResourceError:
     """Return the error for a transport that was closed without a closing alert."""
     error = trio.BrokenResourceError(message)
-    error.__cause__ = TransportClosed(message)
+    error.__cause__ = TransportClosed(message, problem)
     return error

@@ -9,6 +9,7 @@ import hpack
 
 from tests.wire.hostile.peer import block, message, ping, raw, rst, settings, window_update
 from trioetcd.wire.grpc.client import calls
+from trioetcd.wire.grpc.client.errors import UNEXPLAINED
 from trioetcd.wire.grpc.client.response_headers import ResponseHeaders
 from trioetcd.wire.http2.client_connection import ClientConnection
 from trioetcd.wire.http2.client_stream import ClientStream
@@ -139,7 +140,9 @@ def log_unary_call(log: list, call: calls.ClientUnaryCall) -> None:
 @patch.object(calls, "reschedule", log_unary_call)
 def outcome(kind: type[ClientConnection], steps: list[tuple]) -> list:
     made, log = kind(ResponseHeaders), []
-    host = SimpleNamespace(receive_bytes=20_000, cancel=made.reset, give_back=made.give_back)
+    host = SimpleNamespace(
+        receive_bytes=20_000, breakdown=UNEXPLAINED, cancel=made.reset, give_back=made.give_back
+    )
     try:
         for step in steps:
             match step:

@@ -9,17 +9,18 @@ from functools import partial
 import h11
 import trio
 
-from trioetcd.cli.ctl.reasons import Cause, Reason, cause_of
+from trioetcd.cli.ctl.reasons import Cause, Reason, cause_of, connection_problem
 from trioetcd.cli.ctl.session import PEER_PORT, TIMED_OUT, Access, Session
 from trioetcd.cli.errors import CommandFailed
 from trioetcd.wire.errors import AuthNotEnabled, BadURL
 from trioetcd.wire.http1.client import Headers, Response, open_exchange
 from trioetcd.wire.http1.proxy import with_proxy_note
+from trioetcd.wire.net.connection_problems import ALERTS, ConnectionProblem
 from trioetcd.wire.net.network import Address, Network, look_up, parse_url, reason
 from trioetcd.wire.pb import etcdserverpb
 from trioetcd.wire.support.fan_out import ask_all
 from trioetcd.wire.support.log import NullLog
-from trioetcd.wire.tls.errors import handshake_words
+from trioetcd.wire.tls.errors import handshake_words, problem_of
 from trioetcd.wire.tls.factory import ClientTLS, TLSError
 
 NEEDS_ROOT = 403
@@ -125,12 +126,12 @@ async def unreachable_reason(session: Session, endpoint: str, access: Access | N
     except (BadURL, TLSError, CommandFailed) as error:
         return str(error)
     except OSError as error:
-        return reason(error)
+        return Reason(reason(error), problem=problem_of(error))
     except trio.BrokenResourceError as error:
-        why = handshake_words(error)
-        if why == "EOF" or "first record" in why:
-            return f"{why}; if the endpoint does not use TLS, try http://"
-        return why
+        why, problem = handshake_words(error), problem_of(error)
+        if problem in (ConnectionProblem.EOF, ConnectionProblem.NOT_TLS):
+            why += "; if the endpoint does not use TLS, try http://"
+        return Reason(why, problem=problem)
     except h11.RemoteProtocolError:
         return "the response is not HTTP; if the endpoint uses TLS, try https://"
     return _why_starting(page)
@@ -158,7 +159,7 @@ async def _explanation(session: Session, endpoint: str) -> str:
         why = why.replace(TIMED_OUT, "no answer")
     if why and endpoint.rstrip("/").endswith(USUAL_PEER_PORT):  # its TLS may admit only members
         return f"{why}; {PEER_PORT}"
-    if why.startswith("remote error") and not session.access.tls.client_cert_file:
+    if connection_problem(why) in ALERTS and not session.access.tls.client_cert_file:
         return f"{why}; no --cert was given"
     return why
 

@@ -1,7 +1,7 @@
 """Why a call has failed: the text for people, together with the cause for code.
 
 Commands pass reasons around as the texts that they print.  Code that depends on a reason looks at
-`cause_of(reason)`, and never at its words.
+`cause_of(reason)` or `connection_problem(reason)`, and never at its words.
 """
 
 from enum import Enum, auto
@@ -9,7 +9,8 @@ from typing import Self
 
 from trioetcd.wire import errors
 from trioetcd.wire.errors import EtcdError, Status
-from trioetcd.wire.grpc.client.errors import Unavailable, Unseen
+from trioetcd.wire.grpc.client.errors import has_not_connected
+from trioetcd.wire.net.connection_problems import ConnectionProblem
 
 
 class Cause(Enum):
@@ -59,10 +60,16 @@ class Reason(str):
     """A text that knows its cause."""
 
     cause: Cause
+    problem: ConnectionProblem
 
-    def __new__(cls, text: str, cause: Cause = Cause.OTHER) -> Self:
+    def __new__(
+        cls,
+        text: str,
+        cause: Cause = Cause.OTHER,
+        problem: ConnectionProblem = ConnectionProblem.OTHER,
+    ) -> Self:
         reason = super().__new__(cls, text)
-        reason.cause = cause
+        reason.cause, reason.problem = cause, problem
         return reason
 
 
@@ -73,9 +80,14 @@ def cause_of(reason: str) -> Cause | None:
     return reason.cause if isinstance(reason, Reason) else Cause.OTHER
 
 
+def connection_problem(reason: str) -> ConnectionProblem:
+    """How the connection has failed, if that is what the reason reports."""
+    return reason.problem if isinstance(reason, Reason) else ConnectionProblem.OTHER
+
+
 def classify(error: EtcdError) -> Cause:
     if error.status is Status.DEADLINE_EXCEEDED:
         return Cause.DEADLINE
-    if isinstance(error, Unavailable) and not (error.maybe_sent or isinstance(error, Unseen)):
+    if has_not_connected(error):
         return Cause.UNCONNECTED
     return _CAUSES.get(type(error), Cause.OTHER)

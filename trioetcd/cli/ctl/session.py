@@ -29,7 +29,7 @@ from trioetcd.cli.errors import CommandFailed, Exit, Misused
 from trioetcd.cli.formatting import check_format
 from trioetcd.cli.pflag import Parsed
 from trioetcd.client import Client, Retry, open_client
-from trioetcd.client.errors import MaybeApplied, NotApplied
+from trioetcd.client.errors import MaybeApplied, NotApplied, breakdown_of
 from trioetcd.client.seams import ClientSeams
 from trioetcd.client.transport.endpoints import Kind
 from trioetcd.client.transport.urls import is_list, url_of, without_password
@@ -462,14 +462,15 @@ def error_text(error: EtcdError) -> Reason:
     if isinstance(error, NotApplied | MaybeApplied) and isinstance(cause, EtcdError):
         is_unknown = isinstance(error, MaybeApplied) and hasattr(cause, "maybe_sent")
         reason = error_text(cause)
-        return Reason(f"{reason} (maybe applied)", reason.cause) if is_unknown else reason
+        text = f"{reason} (maybe applied)"
+        return Reason(text, reason.cause, reason.problem) if is_unknown else reason
     if not isinstance(error, Refused):
         return Reason(str(error), classify(error))
     if error.text.startswith("context "):  # Go's own errors, which etcd sends with any status
         return TIMED_OUT if error.text == TIMED_OUT else Reason(error.text, classify(error))
     if error.status is Status.UNIMPLEMENTED and _NO_SERVICE.fullmatch(error.text):
         return Reason(f"{grpc_error_text(error)}; {PEER_PORT}", Cause.PEER_PORT)
-    return Reason(grpc_error_text(error), classify(error))
+    return Reason(grpc_error_text(error), classify(error), breakdown_of(error).problem)
 
 
 def grpc_error_text(error: EtcdError) -> str:

@@ -5,22 +5,29 @@ import time
 from collections.abc import Callable
 
 from trioetcd import blocking, errors
+from trioetcd.client.errors import breakdown_of
 from trioetcd.compat.torchrun.settings import Settings
+from trioetcd.wire.net.connection_problems import CERTIFICATE_PROBLEMS, ConnectionProblem
 
 RETRY_PAUSE_SECONDS = 0.2
 ATTEMPT_SECONDS = 4.0  # leaves time to try another member before an agent's lease expires
 
-# A part of an error's message, and what the user can do about it.
-_ADVICE = {
-    "connection refused": "Check --rdzv-endpoint, and that the cluster is running.",
-    "deadline exceeded": "Check the network, and that a majority of the members is running.",
+_SILENCE = "Check the network, and that a majority of the members is running."
+# What the user can do if a connection fails.
+_CONNECTION_ADVICE = {
+    ConnectionProblem.REFUSED: "Check --rdzv-endpoint, and that the cluster is running.",
+    ConnectionProblem.TIMEOUT: _SILENCE,
+    ConnectionProblem.UNKNOWN_AUTHORITY: "Give the cluster's CA as ca_cert in --rdzv-conf.",
+    ConnectionProblem.ALERT_CERTIFICATE_REQUIRED: "Give ssl_cert and ssl_cert_key in --rdzv-conf.",
+    ConnectionProblem.ALERT_BAD_CERTIFICATE: "Check ssl_cert and ssl_cert_key in --rdzv-conf.",
+    ConnectionProblem.ALERT_EXPIRED_CERTIFICATE: (
+        "Renew the certificate that is given as ssl_cert in --rdzv-conf."
+    ),
+}
+# A part of a message that a server sends, and what the user can do about it.
+_RESPONSE_ADVICE = {
+    "deadline exceeded": _SILENCE,
     "unknown service": "--rdzv-endpoint needs the client port, which is usually 2379.",
-    "unknown authority": "Give the cluster's CA as ca_cert in --rdzv-conf.",
-    "certificate required": "Give ssl_cert and ssl_cert_key in --rdzv-conf.",
-    "bad certificate": "Check ssl_cert and ssl_cert_key in --rdzv-conf.",
-    "expired certificate": "Renew the certificate that is given as ssl_cert in --rdzv-conf.",
-    "handshake failed: EOF": "If the cluster does not use TLS, use http and no TLS files.",
-    "error reading from server": "If the cluster uses TLS, give ca_cert or protocol=https.",
     errors.UserEmpty.text: "Authentication is enabled: give user in --rdzv-conf.",
     errors.AuthFailed.text: "Check the password of the user {user!r}.",
     errors.PermissionDenied.text: "The user needs readwrite permission for the prefix {prefix}/.",
@@ -73,7 +80,7 @@ class Connection:
                 return result
 
     def _is_temporary(self, error: errors.EtcdError) -> bool:
-        if not self._has_connected and "certificate" in str(error):
+        if not self._has_connected and breakdown_of(error).problem in CERTIFICATE_PROBLEMS:
             return False  # a wrong setting, and not an outage
         return isinstance(error, errors.NoAnswer | errors.TooManyRequests)
 
@@ -81,6 +88,17 @@ class Connection:
         if isinstance(error, errors.CallTimeout) and isinstance(error.__cause__, errors.EtcdError):
             error = error.__cause__
         settings = self._settings
-        advice = next((advice for part, advice in _ADVICE.items() if part in str(error)), "")
-        advice = advice.format(user=settings.user, prefix=settings.prefix, ttl=settings.ttl)
+        advice = _advice(error).format(user=settings.user, prefix=settings.prefix, ttl=settings.ttl)
         return f"A request to etcd at {','.join(settings.urls)} failed: {error}. {advice}".rstrip()
+
+
+def _advice(error: errors.EtcdError) -> str:
+    """What the user can do about an error, with placeholders for settings; or nothing."""
+    problem, was_reading = breakdown_of(error)
+    if problem in _CONNECTION_ADVICE:
+        return _CONNECTION_ADVICE[problem]
+    if was_reading:
+        return "If the cluster uses TLS, give ca_cert or protocol=https."
+    if problem is ConnectionProblem.EOF:
+        return "If the cluster does not use TLS, use http and no TLS files."
+    return next((advice for part, advice in _RESPONSE_ADVICE.items() if part in str(error)), "")

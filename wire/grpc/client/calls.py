@@ -8,7 +8,7 @@ import trio
 from trio.lowlevel import reschedule
 
 from trioetcd.wire.errors import EtcdError, Refused, Status, Unanswered
-from trioetcd.wire.grpc.client.errors import Unavailable, lost_error
+from trioetcd.wire.grpc.client.errors import Breakdown, Unavailable, lost_error
 from trioetcd.wire.grpc.client.failures import reset_error
 from trioetcd.wire.grpc.client.response_headers import ResponseHeaders
 from trioetcd.wire.grpc.framing import (
@@ -34,6 +34,7 @@ class CallConnection(Protocol):
     """What a call needs of its connection."""
 
     receive_bytes: int  # size of the largest message that is accepted
+    breakdown: Breakdown  # how it has failed, if it has
 
     @property
     def silence(self) -> float:
@@ -193,7 +194,7 @@ class ClientUnaryCall(ClientCall):
         self._finish(reset_error(code))
 
     def was_lost(self, why: str, maybe_sent: bool) -> None:
-        self._finish(lost_error(why, maybe_sent))
+        self._finish(lost_error(why, maybe_sent, self.connection.breakdown))
 
 
 def not_one_message(what: str) -> Refused:
@@ -386,7 +387,7 @@ class ClientStreamingCall(ClientCall):
         self._finish(reset_error(code))
 
     def was_lost(self, why: str, maybe_sent: bool) -> None:
-        self._finish(Unavailable(why, maybe_sent=maybe_sent))
+        self._finish(Unavailable(why, maybe_sent=maybe_sent, breakdown=self._connection.breakdown))
 
     def sent(self, count: int, output: list[Piece]) -> None:
         self._progress.unpark_all()

@@ -24,6 +24,7 @@ from trioetcd.wire.grpc.client.calls import ClientStreamingCall
 from trioetcd.wire.grpc.client.connection import TOO_MANY_PINGS, ChannelConnection, RequestHeaders
 from trioetcd.wire.grpc.client.errors import (
     CLOSED,
+    Breakdown,
     ChannelClosed,
     TimedOut,
     Unavailable,
@@ -33,9 +34,10 @@ from trioetcd.wire.grpc.client.errors import (
 from trioetcd.wire.grpc.client.keepalive import ClientKeepAlive
 from trioetcd.wire.http1.proxy import proxy_note, with_proxy_note
 from trioetcd.wire.http2.headers import Headers
+from trioetcd.wire.net.connection_problems import ConnectionProblem
 from trioetcd.wire.net.network import Address, DialStep, Network, local_port, look_up, peer_address
 from trioetcd.wire.support.tasks import checkpoint_if_late
-from trioetcd.wire.tls.errors import handshake_words
+from trioetcd.wire.tls.errors import handshake_words, problem_of
 from trioetcd.wire.tls.factory import ClientTLS
 from trioetcd.wire.tls.stream import TLSStream
 
@@ -128,8 +130,7 @@ class Channel:
         )
         self._connection: ChannelConnection | None = None  # for new calls
         self._running: list[ChannelConnection] = []  # also those that only finish their calls
-        self._failure = ""  # why the last attempt failed; empty after the pause
-        self._failure_kind: type[Unavailable] = Unreachable
+        self._failure: Unavailable | None = None  # of the last attempt; None after the pause
         self._failures = 0  # in a row
         self._wanted = trio.Event()
         self._changed = trio.lowlevel.ParkingLot()  # calls that wait for a connection
@@ -309,8 +310,9 @@ class Channel:
                 if self.free_connection() or await connection.wait_for_slot():
                     return connection
                 continue
-            if self._failure and not wait_for_ready:
-                failure = self._failure_kind(self._failure, maybe_sent=False)
+            if self._failure is not None and not wait_for_ready:
+                last = self._failure  # each caller gets an error with a traceback of its own
+                failure = type(last)(last.text, maybe_sent=False, breakdown=last.breakdown)
                 await trio.lowlevel.checkpoint()  # may end the pause, which clears `_failure`
                 raise failure
             self._wanted.set()
@@ -334,7 +336,7 @@ class Channel:
 
     async def _pause(self) -> None:
         await trio.sleep(self._options.backoff.pause(self._failures, self._rng))
-        self._failure = ""
+        self._failure = None
 
     async def _connect(self) -> None:
         """Try to connect once; set `_connection`, or `_failure`."""
@@ -342,7 +344,7 @@ class Channel:
             self.change_to(await self._new_connection())
         except Unavailable as error:
             self._failures += 1
-            self._failure_kind, self._failure = type(error), error.text
+            self._failure = error.with_traceback(None)
 
     @asynccontextmanager
     async def trial_connection(self) -> AsyncIterator[ChannelConnection]:
@@ -358,7 +360,7 @@ class Channel:
         """Begin new calls on this connection.  The previous one finishes its calls."""
         if self._connection is not None:
             self._connection.retire()
-        self._connection, self._failures, self._failure = connection, 0, ""
+        self._connection, self._failures, self._failure = connection, 0, None
         self._changed.unpark_all()
 
     def interrupt(self, ends: Callable[[str, Headers], bool], why: str) -> None:
@@ -369,6 +371,7 @@ class Channel:
     async def _new_connection(self) -> ChannelConnection:
         """Connect, and wait for the server's SETTINGS.  Raises Unavailable."""
         why = with_proxy_note("context deadline exceeded", self._network, self.address)
+        breakdown = Breakdown(ConnectionProblem.TIMEOUT)
         kind: type[Unavailable] = Unreachable
         connection: ChannelConnection | None = None
         with self._supervise(), trio.CancelScope() as attempt:
@@ -385,9 +388,10 @@ class Channel:
                     fast_path=self._options.fast_path,
                 )
             except OSError as error:
-                why = f"Error while dialing: {error}"
+                why, breakdown = f"Error while dialing: {error}", Breakdown(problem_of(error))
             except trio.BrokenResourceError as error:
                 why = f"authentication handshake failed: {handshake_words(error)}"
+                breakdown = Breakdown(problem_of(error))
                 kind, self.step = Unavailable, DialStep.TLS
             except Exception as error:
                 why = f"Error while dialing: {error!r}"
@@ -399,11 +403,12 @@ class Channel:
                 except trio.Cancelled:
                     connection.close(why)
                     raise
-                why, kind = connection.ended, Unavailable
+                why, breakdown, kind = connection.ended, connection.breakdown, Unavailable
                 if why and self._tls is not None:
                     self.step = DialStep.TLS  # servers reject a certificate after the handshake
         if connection is None or why:
-            raise kind(f'connection error: desc = "transport: {why}"', maybe_sent=False)
+            text = f'connection error: desc = "transport: {why}"'
+            raise kind(text, maybe_sent=False, breakdown=breakdown)
         return connection
 
     @trio.lowlevel.enable_ki_protection

@@ -22,7 +22,7 @@ import trio
 from trio.lowlevel import current_task, wait_task_rescheduled
 
 from trioetcd.wire.grpc.client.calls import ClientCall, ClientStreamingCall, ClientUnaryCall
-from trioetcd.wire.grpc.client.errors import CLOSED, Unseen
+from trioetcd.wire.grpc.client.errors import CLOSED, UNEXPLAINED, Breakdown, Unseen
 from trioetcd.wire.grpc.client.keepalive import ClientKeepAlive, KeepaliveMonitor
 from trioetcd.wire.grpc.client.response_headers import ResponseHeaders
 from trioetcd.wire.grpc.framing import PREFIX
@@ -32,8 +32,9 @@ from trioetcd.wire.http2.client_fast_path import FastClientConnection
 from trioetcd.wire.http2.client_stream import ClientStream
 from trioetcd.wire.http2.frames import ConnectionFault
 from trioetcd.wire.http2.headers import Headers, encode
+from trioetcd.wire.net.connection_problems import ConnectionProblem
 from trioetcd.wire.net.streams import UploadMeter, receiver_of, sender_of
-from trioetcd.wire.tls.errors import handshake_words
+from trioetcd.wire.tls.errors import handshake_words, problem_of
 
 # Each read allocates this much.  From 128 KiB on, glibc may map and unmap the block every time,
 # which costs a fifth of a small call.  Source: mallopt(3), M_MMAP_THRESHOLD.
@@ -65,6 +66,7 @@ class ChannelConnection:
         self.protocol: ClientConnection[ResponseHeaders] = kind(ResponseHeaders, headers.of)
         self.settled = trio.Event()  # set when the server's SETTINGS have arrived, or it has closed
         self.ended = ""  # the reason, once the connection has closed
+        self.breakdown = UNEXPLAINED  # the same, for code
         self.receive_bytes = receive_bytes
         self._stream = stream
         self._receive = receiver_of(stream)
@@ -93,7 +95,7 @@ class ChannelConnection:
                 async with trio.open_nursery() as nursery:
                     nursery.start_soon(self._write)
                     nursery.start_soon(self._run_keepalive)
-                    self.close(await self._read())
+                    await self._read()
         except ExceptionGroup as group:
             self._end(f"the connection has failed: {group.exceptions[0]!r}")
             raise
@@ -101,14 +103,14 @@ class ChannelConnection:
             self._end(CLOSED)
             await trio.aclose_forcefully(self._stream)
 
-    def close(self, why: str) -> None:
-        self._end(why)
+    def close(self, why: str, breakdown: Breakdown = UNEXPLAINED) -> None:
+        self._end(why, breakdown)
         self._scope.cancel()
 
-    def _end(self, why: str) -> None:
+    def _end(self, why: str, breakdown: Breakdown = UNEXPLAINED) -> None:
         """End all calls with the reason `why`; only the first reason counts."""
         if not self.ended:
-            self.ended = why
+            self.ended, self.breakdown = why, breakdown
             self.protocol.lose(why)
             self.settled.set()
             if self.waiting_calls is not None:
@@ -293,14 +295,16 @@ class ChannelConnection:
 
     # -- Reading
 
-    async def _read(self) -> str:
-        """Read until the connection closes; return the reason."""
+    async def _read(self) -> None:
+        """Read until the connection ends, and then close it."""
         protocol = self.protocol
         try:
             while True:
                 data = bytes(await self._receive(READ_BYTES))
                 if not data:
-                    return self.goaway_text or "error reading from server: EOF"
+                    if not self.goaway_text:
+                        self._reading_failed("EOF", ConnectionProblem.EOF)
+                    break
                 under_way, pongs = len(protocol.streams), protocol.pongs
                 before, updates = protocol.data_bytes, protocol.window_updates
                 protocol.receive(data)
@@ -318,15 +322,18 @@ class ChannelConnection:
                         self._flush()
                 self._wake_waiting_calls()
                 if self._is_done:
-                    return self.goaway_text or CLOSED
+                    break
         except trio.BrokenResourceError as error:
-            return f"error reading from server: {handshake_words(error)}"
+            self._reading_failed(handshake_words(error), problem_of(error))
         except trio.ClosedResourceError:
-            return CLOSED
+            self._end(CLOSED)
         except ConnectionFault as fault:
             self._end(f"the server has broken the protocol: {fault.why}")
             await self._send_fault(fault)
-            return self.ended
+        self.close(self.goaway_text or CLOSED)  # an earlier reason counts
+
+    def _reading_failed(self, why: str, problem: ConnectionProblem) -> None:
+        self._end(f"error reading from server: {why}", Breakdown(problem, was_reading=True))
 
     @property
     def _is_done(self) -> bool:
@@ -372,7 +379,8 @@ class ChannelConnection:
             # The reader may still find the reason in what the server has sent before it closed.
             with trio.move_on_after(FLUSH_SECONDS):
                 await trio.sleep_forever()
-            self.close(f"error writing to server: {handshake_words(error)}")
+            why = f"error writing to server: {handshake_words(error)}"
+            self.close(why, Breakdown(problem_of(error)))
 
     def _flush(self) -> None:
         """Send all output now, as far as the socket accepts it; the writer sends the rest."""

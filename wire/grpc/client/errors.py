@@ -5,6 +5,8 @@ have been applied must not be repeated.
 `failures.py` says what each error means.  The messages are grpc-go's.
 """
 
+from typing import NamedTuple
+
 from trioetcd.wire.errors import (
     DeadlineExceeded,
     EtcdError,
@@ -13,15 +15,27 @@ from trioetcd.wire.errors import (
     Status,
     Unanswered,
 )
+from trioetcd.wire.net.connection_problems import ConnectionProblem
 
 CLOSED = "the connection was closed"  # by the program, which has closed the channel
+
+
+class Breakdown(NamedTuple):
+    """How an attempt to connect, or a connection, has failed."""
+
+    problem: ConnectionProblem = ConnectionProblem.OTHER
+    was_reading: bool = False  # from the server, so dialing and the TLS handshake had succeeded
+
+
+UNEXPLAINED = Breakdown()
 
 
 class Unavailable(Refused, NoAnswer):
     """The server cannot be reached, or the connection has broken."""
 
-    def __init__(self, text: str, *, maybe_sent: bool) -> None:
+    def __init__(self, text: str, *, maybe_sent: bool, breakdown: Breakdown = UNEXPLAINED) -> None:
         super().__init__(Status.UNAVAILABLE, text)
+        self.breakdown = breakdown
         self.maybe_sent = maybe_sent  # the server may have acted on the request
 
 
@@ -32,8 +46,8 @@ class Unreachable(Unavailable):
 class Unseen(Unavailable):
     """The server has not processed the call and never will, so it can be repeated at once."""
 
-    def __init__(self, text: str) -> None:
-        super().__init__(text, maybe_sent=False)
+    def __init__(self, text: str, breakdown: Breakdown = UNEXPLAINED) -> None:
+        super().__init__(text, maybe_sent=False, breakdown=breakdown)
 
 
 class TimedOut(DeadlineExceeded):
@@ -66,8 +80,15 @@ class ChannelClosed(Refused, NoAnswer):
         self.maybe_sent = maybe_sent
 
 
-def lost_error(why: str, maybe_sent: bool) -> EtcdError:
+def lost_error(why: str, maybe_sent: bool, breakdown: Breakdown = UNEXPLAINED) -> EtcdError:
     """Return the error of a unary call whose connection has closed, or that GOAWAY excludes."""
     if why == CLOSED:
         return ChannelClosed(maybe_sent=maybe_sent)
-    return Unavailable(why, maybe_sent=True) if maybe_sent else Unseen(why)
+    if maybe_sent:
+        return Unavailable(why, maybe_sent=True, breakdown=breakdown)
+    return Unseen(why, breakdown)
+
+
+def has_not_connected(error: BaseException | None) -> bool:
+    """Whether the call has failed because no connection could be made."""
+    return isinstance(error, Unavailable) and not (error.maybe_sent or isinstance(error, Unseen))

@@ -9,6 +9,7 @@ from trioetcd.wire.back_pressure.backlog import Backlog
 from trioetcd.wire.errors import EtcdError
 from trioetcd.wire.grpc.client.calls import ClientStreamingCall
 from trioetcd.wire.grpc.client.channel import ChannelOptions
+from trioetcd.wire.grpc.client.errors import UNEXPLAINED
 from trioetcd.wire.grpc.client.response_headers import ResponseHeaders
 from trioetcd.wire.grpc.framing import PREFIX_BYTES, MessageReader
 from trioetcd.wire.grpc.local.stream import LocalStream
@@ -108,6 +109,7 @@ class _ClientSide:
     """The `CallConnection` of a pipe's client."""
 
     receive_bytes = ChannelOptions().receive_bytes
+    breakdown = UNEXPLAINED
     silence = 0.0  # a server in the same loop cannot vanish unnoticed
     is_congested = False
 

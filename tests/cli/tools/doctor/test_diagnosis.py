@@ -23,6 +23,7 @@ from tests.seams import open_node
 from tests.wire.certificates import forge
 from trioetcd import TLSSettings
 from trioetcd.cli.ctl.prometheus import Samples, parse, quantile
+from trioetcd.cli.ctl.reasons import Reason
 from trioetcd.cli.ctl.session import error_text
 from trioetcd.cli.tools.doctor import histories, refused_peers
 from trioetcd.cli.tools.doctor.diagnosis import Certificate, diagnose
@@ -34,6 +35,7 @@ from trioetcd.cli.util.certificates import authority, issue, new_key
 from trioetcd.server.node.embedded_node import StandardLog
 from trioetcd.server.node.ports import PeerTLS
 from trioetcd.wire.errors import LogIncomplete, MemberDamaged, OtherHistory
+from trioetcd.wire.net.connection_problems import ConnectionProblem
 from trioetcd.wire.pb import etcdserverpb as pb
 from trioetcd.wire.tls.factory import ClientTLS
 
@@ -432,7 +434,11 @@ def test_what_stops_all_clients_comes_before_the_trouble_of_one_member():
 
 
 def test_a_tls_failure_is_not_merged_with_a_member_that_is_down():
-    errors = ("remote error: tls: bad certificate", "tls: x509: certificate has expired", "refused")
+    errors = (
+        Reason("any words", problem=ConnectionProblem.ALERT_BAD_CERTIFICATE),
+        Reason("any words", problem=ConnectionProblem.EXPIRED_CERTIFICATE),
+        Reason("dial tcp etcd-tls: connection refused", problem=ConnectionProblem.REFUSED),
+    )
     members = [replace(down(number), error=error) for number, error in enumerate(errors, 1)]
     assert [one.what for one in grouped(diagnose(ClusterFacts(members), [], NOW))] == [
         "m1 cannot be reached over TLS",

@@ -12,6 +12,7 @@ from trioetcd.wire.errors import EtcdError
 from trioetcd.wire.grpc.client import calls as client_calls
 from trioetcd.wire.grpc.client import connection as channel_connection
 from trioetcd.wire.grpc.client.calls import ClientUnaryCall
+from trioetcd.wire.grpc.client.errors import UNEXPLAINED
 from trioetcd.wire.grpc.client.response_headers import ResponseHeaders
 from trioetcd.wire.http2.client_connection import ClientConnection
 from trioetcd.wire.http2.frames import DEFAULT_WINDOW
@@ -101,6 +102,7 @@ def _nobody_waits(monkeypatch: pytest.MonkeyPatch) -> None:
 
 class _Host:
     receive_bytes = LIMIT
+    breakdown = UNEXPLAINED
 
     def __init__(self, connection: ClientConnection[ResponseHeaders]) -> None:
         self.cancel = connection.reset

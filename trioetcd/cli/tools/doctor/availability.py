@@ -8,7 +8,7 @@ from collections.abc import Iterator
 from dataclasses import replace
 
 from trioetcd.cli.ctl.member_http import STARTING
-from trioetcd.cli.ctl.reasons import LOGIN_ERRORS, Cause, cause_of
+from trioetcd.cli.ctl.reasons import LOGIN_ERRORS, Cause, cause_of, connection_problem
 from trioetcd.cli.tools.doctor import disk_space, histories, peers, stuck_members
 from trioetcd.cli.tools.doctor.findings import (
     Finding,
@@ -19,6 +19,7 @@ from trioetcd.cli.tools.doctor.findings import (
 )
 from trioetcd.cli.tools.doctor.mixed_cluster import runs_only_trioetcd
 from trioetcd.cli.tools.monitor.cluster_facts import ClusterFacts, MemberFacts
+from trioetcd.wire.net.connection_problems import TLS_PROBLEMS, ConnectionProblem
 from trioetcd.wire.pb import etcdserverpb
 
 MAY_BE_OLDER = (
@@ -119,7 +120,7 @@ def _starting(facts: ClusterFacts) -> Iterator[Finding]:
 
 def _why_running(one: MemberFacts, facts: ClusterFacts) -> tuple[str, ...]:
     """The state of a member that runs despite its error, and the fix; empty if it may be down."""
-    if "certificate has expired" in one.error:
+    if connection_problem(one.error) is ConnectionProblem.EXPIRED_CERTIFICATE:
         return (
             " has an expired certificate",
             "# renew it on the machine that has the CA's key: trioetcd util certs renew NAME",
@@ -131,7 +132,7 @@ def _why_running(one: MemberFacts, facts: ClusterFacts) -> tuple[str, ...]:
         return " was not examined", fix
     if cause_of(one.error) is Cause.PEER_PORT:
         return (" is not a client port",)
-    if "tls: " in one.error:
+    if connection_problem(one.error) in TLS_PROBLEMS:
         fix = "# it is running, but TLS fails: check --cacert, --cert and --key"
         return " cannot be reached over TLS", fix
     if cause_of(one.error) in LOGIN_ERRORS:
