@@ -14,13 +14,14 @@ from dataclasses import dataclass
 import trio
 
 from trioetcd.wire.http2.frames import PREFACE
+from trioetcd.wire.net.connection_problems import TLS_PROBLEMS, ConnectionProblem
 from trioetcd.wire.net.network import Peer, first_byte, keep_alive, peer_address, reason
 from trioetcd.wire.net.streams import end_and_drain, receiver_of, socket_input
 from trioetcd.wire.port.io_loop import poller_for
 from trioetcd.wire.port.lifecycle import ConnectionLifecycle, close
 from trioetcd.wire.support.log import Log
 from trioetcd.wire.support.portability import os_processes, os_sockets
-from trioetcd.wire.tls.errors import PeerRefused, handshake_words
+from trioetcd.wire.tls.errors import PeerRefused, handshake_words, problem_of
 from trioetcd.wire.tls.factory import ServerTLS
 from trioetcd.wire.tls.stream import TLSStream
 
@@ -45,8 +46,8 @@ class Protocols:
 
     http2: ServeStream
     http1: ServeStream
-    # Receives the address, the certificates and the reason of each TLS handshake that has failed.
-    rejected: Callable[[str, tuple[bytes, ...], str], None] = lambda *_: None
+    # Receives the address, the certificates, the message and the problem of each failed handshake.
+    rejected: Callable[[str, tuple[bytes, ...], str, ConnectionProblem], None] = lambda *_: None
 
 
 @dataclass(slots=True)
@@ -237,12 +238,12 @@ class Port:
             await secure.do_handshake()
             owner = await tls.check(secure.engine, address)
         except (trio.BrokenResourceError, PeerRefused) as error:
-            message = handshake_words(error)
-            log = self._log.debug if message == "EOF" else self._log.warning
+            message, problem = handshake_words(error), problem_of(error)
+            log = self._log.debug if problem is ConnectionProblem.EOF else self._log.warning
             what = f"rejected connection on {self._whose} endpoint"
             log(what, remote_addr=address, error=message)
-            if secure.engine.presented or "tls: " in message:  # otherwise it has only hung up
-                self._protocols.rejected(address, secure.engine.presented, message)
+            if secure.engine.presented or problem in TLS_PROBLEMS:  # otherwise it has only hung up
+                self._protocols.rejected(address, secure.engine.presented, message, problem)
             await end_and_drain(stream)
             return None
         peer = Peer(address, owner.common_name, secure=True, certificates=secure.engine.presented)

@@ -9,6 +9,7 @@ from collections.abc import Callable
 
 import trio
 
+from trioetcd.wire.net.connection_problems import ConnectionProblem
 from trioetcd.wire.net.network import Peer
 from trioetcd.wire.port.lifecycle import ConnectionLifecycle
 from trioetcd.wire.port.listener import Protocols, ServeStream
@@ -37,9 +38,11 @@ class WaitingProtocols:
         self._real = real
         self._is_open.set()
 
-    def _rejected(self, address: str, certificates: tuple[bytes, ...], reason: str) -> None:
+    def _rejected(
+        self, address: str, certificates: tuple[bytes, ...], reason: str, problem: ConnectionProblem
+    ) -> None:
         if self._real is not None:
-            self._real.rejected(address, certificates, reason)
+            self._real.rejected(address, certificates, reason, problem)
 
     def _waiting(self, choose: Callable[[Protocols], ServeStream]) -> ServeStream:
         async def serve(

@@ -16,6 +16,7 @@ from trioetcd.actors.auth.store import AuthStore
 from trioetcd.server.api.pipeline.permissions import AUTHORIZATION, TOKEN
 from trioetcd.server.api.roster.rejections import Attempt, Identity, Rejections
 from trioetcd.wire import errors
+from trioetcd.wire.net.connection_problems import CERTIFICATE_ALERTS, ConnectionProblem
 from trioetcd.wire.net.network import Peer, PeerRecord, host_of
 from trioetcd.wire.tls.factory import ServerTLS
 from trioetcd.wire.tls.presented import Chain, Presented, bounded, describe
@@ -92,7 +93,7 @@ class Door:
                 self.roster.rejections.accept(identity)
         return replace(peer, record=visit), visit
 
-    def reject(self, address: str, chain: Chain, reason: str) -> None:
+    def reject(self, address: str, chain: Chain, reason: str, problem: ConnectionProblem) -> None:
         """Record a TLS handshake that has failed."""
         rejections, host = self.roster.rejections, host_of(address)
         certificate, known = describe(chain, self.roster.unix_seconds(), is_verified=False), None
@@ -104,7 +105,7 @@ class Door:
             has_worked = any(map(rejections.has_accepted, identities))
             if has_worked or (self._tls and self._tls.has_only_expired(chain)):
                 known = identities[0]
-        elif reason.startswith("remote error") and "certificate" in reason:
+        elif problem in CERTIFICATE_ALERTS:
             # The client gives up before it says who it is.
             known = rejections.missing_since_new_certificate(host)
             reason = f"{DISTRUSTED}: {reason}"
