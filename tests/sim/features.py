@@ -41,14 +41,14 @@ from trioetcd.actors.raft.core import progress
 from trioetcd.actors.raft.core.config import Config
 from trioetcd.actors.snapshot.actor import Retention
 from trioetcd.actors.watch import catchup
-from trioetcd.cli.util.archive_points import PointRequest, keys_at
+from trioetcd.cli.util.archives import PointRequest, keys_at
 from trioetcd.server.api.services import watch
 from trioetcd.server.config.node_settings import SimpleTokenSettings
 from trioetcd.server.healing import origins
 from trioetcd.server.integrity import comparison
 from trioetcd.server.node import components
 from trioetcd.server.node.duties import reclaimer
-from trioetcd.server.offline.archive_replay import open_replay
+from trioetcd.server.offline.archive.replay import open_replay
 from trioetcd.server.storage.state import ReplicatedState
 from trioetcd.testing.network import Route
 from trioetcd.testing.trace import Trace

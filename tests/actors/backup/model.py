@@ -41,7 +41,7 @@ from tests.sim.member import FaultyMember
 from trioetcd.actors.wal.disk import read_file, write_file
 from trioetcd.cli.errors import CommandFailed
 from trioetcd.cli.moments import Ago, At
-from trioetcd.cli.util.archive_points import PointRequest, keys_at
+from trioetcd.cli.util.archives import PointRequest, keys_at
 from trioetcd.cli.util.main import util
 from trioetcd.client import delete, key, put
 from trioetcd.errors import EtcdError
@@ -333,7 +333,7 @@ class BadDays:
         """Commands have the true time, and wait for nothing: the simulation stands still."""
         with (
             patch("time.time", true_time),
-            patch("trioetcd.cli.util.archive_points.PATIENCE", 0),
+            patch("trioetcd.server.offline.archive.points.PATIENCE", 0),
             patch("trioetcd.server.offline.revision_jump.CLOCK_START", 1_600_000_000),
         ):
             yield

@@ -22,7 +22,8 @@ from trioetcd.actors.backup.layout import LOG, SNAPSHOT
 from trioetcd.actors.snapshot.actor import Retention, Snapshotter
 from trioetcd.cli.errors import CommandFailed
 from trioetcd.cli.moments import At
-from trioetcd.cli.util.archive_histories import broken_promises
+from trioetcd.cli.util.messages.archive import describe_promise
+from trioetcd.server.offline.archive.promises import broken_promises
 from trioetcd.testing import member as simulated_member
 from trioetcd.testing.member import EPOCH_SECONDS
 from trioetcd.wire.errors import EtcdError
@@ -201,7 +202,7 @@ def test_a_gap_is_recorded_when_the_log_has_moved_on(world, state, monkeypatch):
     with pytest.raises(CommandFailed, match=r"revision \d+ is in a gap of the archive, between"):
         world.state_at(before + 50)
     [broken] = broken_promises(world.archive, world.chain, 0)
-    assert "has a gap between" in broken
+    assert "has a gap between" in describe_promise(world.chain, broken)
     assert not list(broken_promises(world.archive, world.chain, second.start.time))
     world.check()
 

@@ -13,7 +13,7 @@ from tests.seams import open_node
 from trioetcd import NodeSettings
 from trioetcd.actors.backup.archive import open_archive
 from trioetcd.actors.backup.destination import FileMissing
-from trioetcd.cli.util.archive_points import PointRequest, keys_at
+from trioetcd.cli.util.archives import PointRequest, keys_at
 
 
 @pytest.fixture(params=["directory", "bucket", pytest.param("minio", marks=pytest.mark.realtime)])

@@ -20,10 +20,10 @@ from trioetcd.actors.backup.archive import Archive, open_archive
 from trioetcd.actors.backup.chain import Chain
 from trioetcd.actors.backup.destination import DestinationError, Directory
 from trioetcd.actors.mvcc.hash import KVHash
-from trioetcd.cli.util.archive_points import Moment, PointRequest, restored
+from trioetcd.cli.util.archives import Moment, PointRequest, restored
 from trioetcd.client import Client, delete, key, put
 from trioetcd.errors import EtcdError
-from trioetcd.server.offline.archive_replay import ArchiveReport, open_replay
+from trioetcd.server.offline.archive.replay import ArchiveReport, open_replay
 from trioetcd.server.storage.state import ReplicatedState
 from trioetcd.testing.member import EPOCH_SECONDS
 
@@ -180,8 +180,8 @@ class World:
 
     def state_at(self, moment: Moment, history: str = "") -> tuple[int, object]:
         request = PointRequest(str(self.directory), moment, self.key_file, history)
-        with restored(request, self.notes.append, lambda *_: None) as (replica, _, _):
-            return replica.state.store.revision, summary(replica.state)
+        with restored(request, self.notes.append, lambda *_: None) as found:
+            return found.revision, summary(found.offline.state)
 
     def verify(self) -> ArchiveReport:
         with open_replay(self.archive, self.chain, lambda *_: None) as replay:

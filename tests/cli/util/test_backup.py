@@ -27,8 +27,7 @@ from trioetcd.actors.cluster.member import cluster_id, member_id
 from trioetcd.cli.moments import format_time
 from trioetcd.client import put
 from trioetcd.errors import Compacted, EtcdError
-from trioetcd.server.offline import archive_replay
-from trioetcd.server.offline.archive_replay import Target
+from trioetcd.server.offline.archive.replay import Replay, Target
 from trioetcd.testing.member import EPOCH_SECONDS
 from trioetcd.wire.pb import etcdserverpb as pb
 
@@ -119,8 +118,8 @@ def test_verify_notices_a_replay_that_differs(run, world, monkeypatch):
 
 
 def test_verify_notices_a_snapshot_that_the_entries_do_not_lead_to(run, world, monkeypatch):
-    monkeypatch.setattr(archive_replay.Replay, "_check", lambda *_: None)
-    monkeypatch.setattr(archive_replay.Replay, "_entries_left", lambda *_: 0)
+    monkeypatch.setattr(Replay, "_check", lambda *_: None)
+    monkeypatch.setattr(Replay, "_entries_left", lambda *_: 0)
     assert "results in different keys" in run("backup", "verify", world.directory).err
 
 
@@ -259,7 +258,7 @@ def test_a_later_snapshot_bridges_a_missing_log(run, world, restore):
 @pytest.mark.parametrize("command", [["verify"], ["restore", "--output=out.db"]])
 def test_retention_during_a_command_does_no_harm(run, world, monkeypatch, tmp_path, command):
     """The command lists the archive before the last snapshot, and retention then goes up to it."""
-    chain, load = world.chain, archive_replay.Replay._load
+    chain, load = world.chain, Replay._load
     last = path_of(world, chain.stretches[0].snapshots[-1])
     aside = last.rename(tmp_path / "aside")
 
@@ -272,7 +271,7 @@ def test_retention_during_a_command_does_no_harm(run, world, monkeypatch, tmp_pa
                 path.unlink()
         return position
 
-    monkeypatch.setattr(archive_replay.Replay, "_load", loading)
+    monkeypatch.setattr(Replay, "_load", loading)
     monkeypatch.chdir(tmp_path)
     done = run("backup", *command, world.directory)
     assert done.status == 0, done.err
@@ -330,7 +329,7 @@ def test_an_interrupted_command_leaves_no_copy_of_the_data(world, tmp_path, comm
     script = (
         "import signal\n"
         "from trioetcd.cli.main import main\n"
-        "from trioetcd.server.offline.archive_replay import Replay\n"
+        "from trioetcd.server.offline.archive.replay import Replay\n"
         "signal.signal(signal.SIGINT, signal.SIG_DFL)\n"
         f"Replay._apply = lambda *_: signal.raise_signal({number:d})\n"
         "main()\n"

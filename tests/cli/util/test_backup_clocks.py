@@ -12,7 +12,6 @@ import trio
 from tests.actors.backup.world import World, true_time
 from tests.cli.ctl.terminal import open_terminal
 from trioetcd.cli.moments import format_time
-from trioetcd.cli.util import archive_points
 from trioetcd.server.node.components import Seams
 
 MONTH = 30 * 86400
@@ -35,7 +34,7 @@ def set_clock(monkeypatch, world: World, error: float) -> Clock:
     stamps = (path.stat().st_mtime for path in world.directory.glob("*/*.cov"))
     clock = Clock(max(stamps) + error)
     monkeypatch.setattr(time, "time", lambda: clock.now)
-    monkeypatch.setattr(archive_points.time, "sleep", clock.sleep)
+    monkeypatch.setattr(time, "sleep", clock.sleep)
     return clock
 
 

@@ -6,7 +6,6 @@ import tempfile
 import pytest
 
 from tests.actors.backup.world import World
-from trioetcd.server.offline import archive_replay
 
 
 @pytest.fixture(scope="module")
@@ -25,7 +24,7 @@ def test_a_command_says_what_it_needs(run, archive, tmp_path, monkeypatch, fault
     if fault == "missing":
         monkeypatch.setattr(tempfile, "tempdir", str(tmp_path / "missing"))
     else:
-        monkeypatch.setattr(archive_replay, "write_file", write_to_full_disk)
+        monkeypatch.setattr("trioetcd.server.offline.archive.replay.write_file", write_to_full_disk)
     done = run("backup", *(word.format(tmp_path / "new") for word in command.split()), archive)
     assert (done.status, "TMPDIR has to name a writable directory" in done.err) == (1, True)
     assert not (tmp_path / "new").exists()

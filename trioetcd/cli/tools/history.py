@@ -123,8 +123,8 @@ async def _explain_missing_deletion(
 
 async def _archived(invocation: Invocation, key: bytes) -> list[Change]:
     """The versions in the archive of --from.  Names are hidden as the members would hide them."""
-    from trioetcd.cli.util.archive_histories import RunningCluster  # imports the server
-    from trioetcd.cli.util.archive_versions import archived_versions
+    from trioetcd.cli.util.archives import archived_versions  # imports the server
+    from trioetcd.server.offline.archive.request import RunningCluster
 
     parsed, session = invocation.parsed, invocation.session
     count_request = etcdserverpb.RangeRequest(key=key, count_only=True)

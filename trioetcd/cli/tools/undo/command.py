@@ -105,8 +105,8 @@ async def _find(invocation: Invocation, selection: Selection) -> tuple[int, Past
             raise CommandFailed(f"{error}\n{FROM_ARCHIVE}") from error
     if not parsed.text("from"):
         raise Misused("--from needs the URL of a backup archive")
-    from trioetcd.cli.util.archive_histories import RunningCluster  # imports the server
-    from trioetcd.cli.util.archive_points import PointRequest, keys_at
+    from trioetcd.cli.util.archives import PointRequest, keys_at  # imports the server
+    from trioetcd.server.offline.archive.request import RunningCluster
 
     count_request = etcdserverpb.RangeRequest(key=selection.range[0], count_only=True)
     here = await session.call("/etcdserverpb.KV/Range", count_request, etcdserverpb.RangeResponse)

@@ -11,41 +11,32 @@ from dataclasses import replace
 from functools import partial
 from typing import Any
 
-from trioetcd.actors.backend.buckets import ALARM
 from trioetcd.actors.backup.archive import Archive, open_archive
 from trioetcd.actors.backup.chain import Chain
-from trioetcd.actors.backup.layout import Position, snapshot_at
 from trioetcd.actors.backup.own_histories import write_own_histories
-from trioetcd.actors.bolt.snapshot_file import file_pieces
-from trioetcd.actors.cluster.member import cluster_id
-from trioetcd.actors.wal.disk import Disk, RealDisk, write_file
+from trioetcd.actors.wal.disk import Disk, RealDisk
 from trioetcd.cli.errors import CommandFailed, Misused
 from trioetcd.cli.formatting import Table, unsupported_format
 from trioetcd.cli.moments import Ago, format_time, parse_time
 from trioetcd.cli.pflag import Flag, Parsed
-from trioetcd.cli.util.archive_clocks import age, covered_until, time_of
-from trioetcd.cli.util.archive_histories import (
-    broken_promises,
-    is_restored,
-    named_history,
-    shown_end,
-    stopped_histories,
-)
-from trioetcd.cli.util.archive_points import (
-    Moment,
-    PointRequest,
-    Restored,
-    describe,
-    explained,
-    restored,
-)
+from trioetcd.cli.util.archives import Moment, PointRequest, restored
 from trioetcd.cli.util.command import Command, Invocation
 from trioetcd.cli.util.commands.snapshot import RESTORE, checked_task, reserving, restore_file
 from trioetcd.cli.util.interrupts import unwinding_on_signals
+from trioetcd.cli.util.messages.archive import (
+    describe,
+    describe_promise,
+    describe_stopped,
+    explained,
+)
 from trioetcd.cli.util.step_progress import StepProgress
-from trioetcd.server.offline.archive_replay import open_replay
+from trioetcd.server.offline.archive.clocks import covered_until, time_of
+from trioetcd.server.offline.archive.histories import named_history
+from trioetcd.server.offline.archive.jump import archive_jump
+from trioetcd.server.offline.archive.promises import broken_promises, stopped_histories
+from trioetcd.server.offline.archive.replay import open_replay
+from trioetcd.server.offline.archive.spans import Span, State, spans_of
 from trioetcd.server.offline.restore import check_task
-from trioetcd.server.offline.revision_jump import BUMP, revision_by_clock
 from trioetcd.server.offline.scratch import scratch_directory
 from trioetcd.wire.go import BadValue, parse_days, show_size
 
@@ -85,6 +76,13 @@ def _chains(archive: Archive, parsed: Parsed) -> list[Chain]:
 
 # -- list
 
+_STATES = {
+    State.RESTORABLE: "restorable",
+    State.GAP: "gap",
+    State.MISSING: "missing",
+    State.NO_SNAPSHOT: "no snapshot",
+}
+
 
 def run_list(invocation: Invocation) -> None:
     url = _url(invocation, "list", ("simple", "table", "json"))
@@ -108,37 +106,24 @@ def _described(chain: Chain) -> dict[str, Any]:
         "keyId": chain.history.key_id,
         "files": len(chain.files),
         "bytes": sum(chain.stored[file.name].size for file in chain.files),
-        "spans": list(_spans(chain)),
+        "spans": [_described_span(chain, span) for span in spans_of(chain)],
     }
 
 
-def _spans(chain: Chain) -> Iterator[dict[str, Any]]:
-    """The parts of a history: restorable ones, gaps, and those for which a file is missing."""
-
-    def span(state: str, first: Position, last: Position, **more: object) -> dict[str, Any]:
-        times = time_of(chain, first), time_of(chain, last)
-        if state == "restorable":
-            times = times[0], max(times[0], covered_until(chain, last))
-        start, end = (
-            {"revision": one.revision, "time": format_time(when)}
-            for one, when in zip((first, last), times, strict=True)
-        )
-        return {"state": state, "from": start, "to": end, **more}
-
-    before = None
-    for stretch in chain.stretches:
-        first = stretch.snapshots[0].end if stretch.snapshots else stretch.end
-        if stretch.missing:
-            yield span("missing", stretch.missing.start, first, file=stretch.missing.name)
-        elif before is not None:
-            yield span("gap", before, first if stretch.snapshots else stretch.start)
-        if stretch.snapshots:
-            yield span("restorable", first, stretch.end, snapshots=len(stretch.snapshots))
-        elif not stretch.missing:
-            yield span("no snapshot", stretch.start, first, file=snapshot_at(stretch.start).name)
-        before = stretch.end
-    if lost := chain.lost_end:
-        yield span("missing", lost.start, lost.end, file=lost.name)
+def _described_span(chain: Chain, span: Span) -> dict[str, Any]:
+    since, until = time_of(chain, span.first), time_of(chain, span.last)
+    details: dict[str, Any] = {}
+    if span.state is State.RESTORABLE:
+        until = max(since, covered_until(chain, span.last))
+        details["snapshots"] = span.snapshots
+    if span.absent is not None:
+        details["file"] = span.absent.name
+    return {
+        "state": _STATES[span.state],
+        "from": {"revision": span.first.revision, "time": format_time(since)},
+        "to": {"revision": span.last.revision, "time": format_time(until)},
+        **details,
+    }
 
 
 def _cells(span: dict[str, Any]) -> list[str]:
@@ -196,7 +181,11 @@ def _stopped(chains: list[Chain], max_age: float, retired: tuple[str, ...]) -> d
     if not live:
         raise CommandFailed("--retired names every history, so the archive has no active backup")
     stopped = stopped_histories(chains, max_age) if max_age < math.inf else ()
-    return {chain: message for chain, message in stopped if chain in live}
+    return {
+        one.chain: describe_stopped(one, is_only_history=len(chains) == 1)
+        for one in stopped
+        if one.chain in live
+    }
 
 
 def _max_age(parsed: Parsed) -> float:
@@ -219,7 +208,9 @@ def _verified(
     result = {"id": chain.history.id, "snapshots": 0, "entries": 0, "hashes": 0}
     try:
         with explained(), open_replay(archive, chain, progress) as replay:
-            broken = list(broken_promises(archive, chain, since))
+            broken = [
+                describe_promise(chain, one) for one in broken_promises(archive, chain, since)
+            ]
             report = replay.verify()
     except CommandFailed as error:  # such as a wrong key; other histories may have this one
         return result | {"faults": [error.text]}
@@ -257,8 +248,9 @@ def run_restore(invocation: Invocation) -> None:
             closing(StepProgress()) as progress,
             restored(request, progress.note, progress) as found,
         ):
-            bump, history = _bump(found, members, task.bump_revision), found.chain.history.id
-            revision = _write_snapshot(found, RealDisk(fsync=False), file, progress)
+            revision, history = found.revision, found.chain.history.id
+            bump = archive_jump(revision, found.chain, found.chains, members, task.bump_revision)
+            found.save(RealDisk(fsync=False), file, progress)
         record = partial(_record_ancestor, invocation.disk, found.chain.ancestor, progress)
         restore_file(invocation, replace(task, snapshot=file, bump_revision=bump), record)
     invocation.print(
@@ -267,46 +259,6 @@ def run_restore(invocation: Invocation) -> None:
     )
     if len(members) > 1:
         progress.note("restore the same point on every member before you start any of them")
-
-
-def _bump(found: Restored, members: list[int], given: int | None) -> int:
-    """By how much the revision grows, to lie above all that clients may have seen.
-
-    An earlier attempt may have served clients without reaching the archive, so the time decides.
-    Members that restore separately must agree, so for them only the archive does.
-    """
-    revision = found.offline.state.store.revision
-    newest = max((one.lost_end or one.files[-1]).end.revision for one in found.chains)
-    if given is not None:
-        if given and revision + given <= newest:
-            raise CommandFailed(
-                f"clients may have seen revision {newest}: raise --bump-revision above "
-                f"{newest - revision}, or leave it out"
-            )
-        return given
-    if len(members) == 1:
-        for chain in found.chains:
-            if age(chain) is None:
-                raise CommandFailed(
-                    f"this machine's clock ({format_time(time.time())}) is before the archive's "
-                    f"end, {shown_end(chain, chain.head)}, so revisions of an earlier restore "
-                    "could be reused: set the clock, or give a --bump-revision large enough to "
-                    "exceed every revision that clients have seen"
-                )
-        by_clock = revision_by_clock(time.time())
-        # No margin: a cluster that began by the clock stays behind it.
-        return (by_clock if by_clock > max(newest, BUMP) else newest + BUMP) - revision
-    histories = [chain.history for chain in found.chains]
-    for chain in found.chains[histories.index(found.chain.history) + 1 :]:
-        if chain.history.cluster_id == cluster_id(members) and is_restored(chain):
-            raise CommandFailed(
-                "members with these names and this token were already restored, and wrote history "
-                f"{chain.history.id}: add this member to their cluster with --join and --replace, "
-                "or restore all members with a new --initial-cluster-token, which gives up the "
-                "writes of that history"
-            )
-    # In whole steps, so that the result stays the same while the old cluster writes on.
-    return BUMP * math.ceil((newest - revision) / BUMP + 0.5)
 
 
 def _record_ancestor(disk: Disk, ancestor: int | None, progress: StepProgress, wal: str) -> None:
@@ -327,8 +279,9 @@ def _restore_to_file(invocation: Invocation, request: PointRequest) -> None:
     if not os.path.isdir(os.path.dirname(path) or ".") or os.path.isdir(path or "."):
         raise CommandFailed(f"--output {path}: give the name of a file in an existing directory")
     with closing(StepProgress()) as progress, restored(request, progress.note, progress) as found:
-        revision, history = _write_snapshot(found, disk, path, progress), found.chain.history.id
-    invocation.print(f"saved revision {revision} of history {history} at {path}\n")
+        found.save(disk, path, progress)
+    history = found.chain.history.id
+    invocation.print(f"saved revision {found.revision} of history {history} at {path}\n")
 
 
 def _moment(parsed: Parsed) -> Moment:
@@ -343,26 +296,6 @@ def _moment(parsed: Parsed) -> Moment:
             f"{format_time(int(text))}"
         )
     return parse_time(text) if "at" in parsed.given else None
-
-
-def _write_snapshot(found: Restored, disk: Disk, path: str, progress: StepProgress) -> int:
-    """Returns the snapshot's revision."""
-    revision = found.offline.state.store.revision
-    for row in found.offline.state.alarms.get():  # of the old members; etcdutl would keep them
-        found.offline.rows.delete(ALARM, row)
-    engine = found.offline.free_state()
-    total = engine.size_in_use()
-
-    def shown(pieces: Iterator[bytes]) -> Iterator[bytes]:
-        done = 0
-        for piece in filter(None, pieces):
-            done += len(piece)
-            progress("writing the snapshot", min(done, total), total)
-            yield piece
-
-    with closing(engine.snapshot()) as snapshot:
-        write_file(disk, path, f"{path}.part", shown(file_pieces(snapshot)))
-    return revision
 
 
 COMMANDS = [

@@ -1,7 +1,8 @@
 """The times in the names of an archive's files, without the errors of its leaders' clocks.
 
-As for `--at` (see `archived_times`), the destination's stamps correct a leader, unless they may be
-those of a copy, or this machine agrees with the leader.  Only a listing is needed, and no key.
+As in the search for a time (`actors/backup/archived_times.py`), the destination's stamps correct a
+leader, unless they may be those of a copy, or this machine agrees with the leader.  Only a listing
+is needed, and no key.
 """
 
 import math

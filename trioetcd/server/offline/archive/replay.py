@@ -43,12 +43,11 @@ from trioetcd.actors.mvcc.hash import KVHash
 from trioetcd.actors.raft.types import Entry
 from trioetcd.actors.snapshot.transfer import store_all
 from trioetcd.actors.wal.disk import RealDisk, write_file
+from trioetcd.server.offline.archive.errors import Broken, UntimedChange
+from trioetcd.server.offline.progress import Progress
 from trioetcd.server.offline.scratch import scratch_directory
 from trioetcd.server.storage.offline_state import OfflineState
 from trioetcd.wire.support.portability import os_files
-
-type Progress = Callable[[str, int, int], None]
-"""Receives what is being done, how much of it is done, and the total."""
 
 SHORTEST_TIMEOUT = 0.001  # seconds; each record sets the shortest TTL of leases itself
 _LOG_POSITION = (CONSISTENT_INDEX, TERM, CONF_STATE)
@@ -65,18 +64,6 @@ class Target(NamedTuple):
         """Whether a snapshot certainly has nothing from after the target."""
         is_earlier = self.revision is None or snapshot.revision < self.revision
         return is_earlier and snapshot.index <= (self.same_from or self.index)
-
-
-class Broken(BackupError):
-    """A file is damaged or missing, between the restorable points `last` and `next`."""
-
-    def __init__(self, cause: BadFile, chain: Chain, last: Position | None) -> None:
-        super().__init__(str(cause))
-        self.cause = cause
-        self.chain = chain
-        self.last = last
-        later = (one for one in chain.snapshots if one.end.index >= cause.file.end.index)
-        self.next = next((one.end for one in later if one != cause.file), None)
 
 
 class Replay:
@@ -201,11 +188,7 @@ class Replay:
             self._progress("replaying entries", offline.rows.applied_index - start.index, total)
         self._progress("replaying entries", total, total)
         if earlier is not None and (changed := _differences(earlier, self._beyond_keys())):
-            raise BackupError(
-                f"the {changed} changed around that time, but the backup does not record exactly "
-                f"when; the keys were at revision {store.revision}, so restore to that revision "
-                f"instead, which gives up the changes of the {changed} since that revision"
-            )
+            raise UntimedChange(changed, store.revision)
 
     def _entries_left(self, target: Target) -> int:
         """The number of entries that cannot pass the target: each makes one revision at most."""
