@@ -1,31 +1,20 @@
 """`trioetcd util migrate --in-place`: members of etcd 3.4 and 3.5 go on as trioetcd, and back."""
 
-import json
 import os
 import re
 import shutil
 import subprocess
 from pathlib import Path
-from typing import Any
 
 import pytest
 from packaging.version import Version
 
 from tests.interop.etcd_programs import program
 from tests.interop.processes import GO, Server
+from tests.server.offline.migration.members import continued_as, seen, write
 from tests.server.startup.storage import situation_of
 from trioetcd import NodeSettings, StartError
-from trioetcd.actors.apply.operation import header_field, tag_of, wrap
-from trioetcd.actors.backend.buckets import CLUSTER, MEMBERS
-from trioetcd.actors.backend.engine import MemoryEngine
-from trioetcd.actors.backend.lmdb_engine import LMDBEngine
-from trioetcd.actors.cluster.membership import VERSION_KEY
-from trioetcd.actors.raft.types import Entry, EntryType
 from trioetcd.actors.wal.disk import RealDisk
-from trioetcd.cli.util.conversion import CannotMove, target_version, unreadable
-from trioetcd.cli.util.in_place_move import Move, move
-from trioetcd.wire.pb import etcdserverpb as pb
-from trioetcd.wire.pb import membershippb
 
 pytestmark = pytest.mark.realtime
 
@@ -50,41 +39,10 @@ def member(tmp_path):
         server.kill()
 
 
-def seen(server: Server, *user: str) -> dict[str, Any]:
-    """What must be the same, whatever program serves it."""
-
-    def said(*words: str) -> str:
-        return server.etcdctl(*user, *words).stdout
-
-    (status,) = json.loads(said("endpoint", "status", "-w", "json"))
-    header = status["Status"]["header"]
-    return {
-        "ids": (header["cluster_id"], header["member_id"]),
-        "revision": header["revision"],
-        "hash": said("endpoint", "hashkv"),
-        "members": said("member", "list"),
-        "leases": sorted(said("lease", "list").splitlines()),
-    }
-
-
-def write(server: Server, key: str, *user: str) -> None:
-    lease = server.etcdctl(*user, "lease", "grant", "1000").stdout.split()[1]
-    server.etcdctl(*user, "put", f"{key}/leased", "x", f"--lease={lease}")
-    for number in range(3):
-        server.etcdctl(*user, "put", f"{key}/{number}", "value")
-    server.etcdctl(*user, "del", f"{key}/1")
-
-
 def enable_auth(server: Server) -> None:
     server.etcdctl("user", "add", "root", "--new-user-password=secret")
     server.etcdctl("user", "grant-role", "root", "root")
     server.etcdctl("auth", "enable")
-
-
-def continued_as(server: Server, kind: str) -> None:
-    """With the same flags, but for those that say where it is."""
-    server.kind = kind
-    server.start()
 
 
 @pytest.mark.parametrize("kind", GO)
@@ -228,81 +186,6 @@ def test_a_database_that_a_leader_has_just_sent_counts(run, member):
     assert seen(server) == before
 
 
-class Interrupted(BaseException):
-    """The run ends here."""
-
-
-class DyingDisk(RealDisk):
-    """Ends the run before its `steps`th change."""
-
-    def __init__(self, steps: int) -> None:
-        super().__init__(fsync=False)
-        self.steps = steps
-
-    def _step(self) -> None:
-        self.steps -= 1
-        if self.steps < 0:
-            raise Interrupted
-
-    def mkdir(self, path: str) -> None:
-        self._step()
-        super().mkdir(path)
-
-    def create(self, path: str, preallocate: int) -> Any:
-        self._step()
-        return super().create(path, preallocate)
-
-    def rename(self, old: str, new: str) -> None:
-        self._step()
-        super().rename(old, new)
-
-    def unlink(self, path: str) -> None:
-        self._step()
-        super().unlink(path)
-
-
-def test_an_interrupted_run_is_repeated(member, tmp_path):
-    """The log is elsewhere, so that two directories have to change."""
-    wal = tmp_path / "wal"
-    server = member("etcd-3.5.1", "--snapshot-count=5", f"--wal-dir={wal}")
-    write(server, "a")
-    before = seen(server)
-    server.kill()
-    cut_at_every_step(Move(str(server.data_dir), str(wal)), tmp_path / "go")
-    continued_as(server, "trioetcd")
-    assert seen(server) == before
-    server.stop()
-    back = Move(str(server.data_dir), str(wal), back=True, target_version="3.5")
-    cut_at_every_step(back, tmp_path / "ours")
-    continued_as(server, "etcd-3.5.1")
-    assert seen(server) == before
-
-
-def cut_at_every_step(task: Move, original: Path) -> None:
-    """And repeated; the last run is not cut."""
-    places = [Path(task.data_dir), Path(task.wal_dir)]
-    for place in places:
-        place.rename(original.with_name(original.name + place.name))
-    for steps in range(100):
-        for place in places:
-            for leftover in place.parent.glob(f"{place.name}*"):
-                shutil.rmtree(leftover)
-            kept = original.with_name(original.name + place.name)
-            shutil.copytree(kept, place, copy_function=linked)
-        try:
-            move(task, DyingDisk(steps), LMDBEngine)
-        except Interrupted:
-            assert "is ready" in move(task, RealDisk(fsync=False), LMDBEngine)
-        else:
-            break
-    assert 10 < steps < 99
-
-
-def linked(source: str, target: str) -> None:
-    """Segments are large, and only read."""
-    (os.link if source.endswith(".wal") else shutil.copy2)(source, target)
-
-
 # -- Members that are refused
 
 
@@ -401,51 +284,3 @@ def test_etcd_gets_no_entries_that_it_cannot_apply(run, member):
     assert run(*back, "3.5").status == 0
     continued_as(server, "etcd-3.5.1")
     assert seen(server) == before
-
-
-def test_entries_that_releases_cannot_apply():
-    def entry(index: int, name: str, request: Any) -> Entry:
-        data = wrap(tag_of(name), request.SerializeToString(), header_field(7))
-        return Entry(EntryType.NORMAL, 1, index, data)
-
-    entries = [
-        Entry(EntryType.NORMAL, 1, 1, b""),
-        entry(2, "put", pb.PutRequest(key=b"a")),
-        entry(3, "auth_user_add", pb.AuthUserAddRequest(name="a", hashedPassword="x")),
-        entry(4, "cluster_version_set", membershippb.ClusterVersionSetRequest(ver="3.6.0")),
-        Entry(EntryType.CONF_CHANGE_V2, 1, 5, b""),
-        Entry(EntryType.NORMAL, 1, 6, b"nonsense"),
-    ]
-    found = {
-        version: [index for index, _ in unreadable(entries, version)]
-        for version in ((3, 4, 0), (3, 5, 0), (3, 6, 0))
-    }
-    assert found == {(3, 4, 0): [3, 4, 5, 6], (3, 5, 0): [4, 5, 6], (3, 6, 0): [5, 6]}
-
-
-@pytest.mark.parametrize(
-    ("current", "asked", "members", "force", "outcome"),
-    [
-        ("3.5.0", "", 3, False, "3.5.0"),
-        ("3.5.0", "3.6", 3, False, "3.5.0"),
-        ("3.6.0", "3.5", 1, False, "3.5.0"),
-        ("3.6.0", "3.5.1", 3, True, "3.5.0"),
-        ("3.6.0", "3.5", 3, False, "trioetcd ctl downgrade enable 3.5"),
-        ("3.6.0", "3.7", 1, False, "3.6.0"),
-        ("3.7.0", "3.7", 3, False, "3.7.0"),
-        ("3.7.0", "3.8", 1, False, "3.4 to 3.7"),
-        ("3.6.0", "new", 1, False, "use 3.4, 3.5, 3.6 or 3.7"),
-        ("", "", 1, False, "3.4.0"),
-    ],
-)
-def test_the_version_of_the_cluster(current, asked, members, force, outcome):
-    engine = MemoryEngine()
-    engine.begin()
-    engine.write(CLUSTER, [(VERSION_KEY, current.encode())])
-    engine.write(MEMBERS, [(f"{number}".encode(), b"{}") for number in range(members)])
-    engine.commit()
-    try:
-        found = target_version(asked, engine, force=force)
-    except CannotMove as error:
-        found = str(error)
-    assert outcome in found

@@ -13,11 +13,8 @@ from trioetcd import NodeSettings, open_node
 from trioetcd.actors.apply.operation import header_field, tag_of, wrap
 from trioetcd.actors.raft.types import ConfChange, ConfChangeType, Entry, EntryType, HardState
 from trioetcd.actors.wal.disk import RealDisk
-from trioetcd.actors.wal.reader import LogContents
-from trioetcd.actors.wal.records import SnapshotRecord
 from trioetcd.actors.wal.writer import LogWriter
-from trioetcd.cli.errors import CommandFailed
-from trioetcd.cli.util.log_tail import LogTail, read_since_snapshot, tail_after
+from trioetcd.server.offline.migration.log_tail import read_since_snapshot
 from trioetcd.wire.pb import etcdserverpb as pb
 
 NEVER_COMMITTED = ["--backend-batch-interval=1h", "--backend-batch-limit=1000000"]
@@ -130,18 +127,6 @@ def test_a_request_of_an_unknown_kind_is_not_skipped(data, run):
     done = run("migrate", "--data-dir", data, "--output", data.with_name("new"))
     assert (done.status, "cannot be applied" in done.err) == (1, True)
     assert not data.with_name("new").exists()
-
-
-def test_a_log_is_applied_only_if_it_continues_the_database():
-    entries = [Entry(EntryType.NORMAL, 2, index, put(b"a")) for index in (11, 12)]
-    log = LogContents(SnapshotRecord(10, 1), hard_state=HardState(3, 0, 10), entries=entries)
-    assert tail_after(log, 10, 1) == LogTail(entries, 10, 2, 12)
-    assert tail_after(log, 11, 0) == LogTail(entries[1:], 10, 2, 12)
-    assert tail_after(log, 13, 3) == LogTail([], 13, 3, 13)
-    with pytest.raises(CommandFailed, match="disagree on the term of entry 11"):
-        tail_after(log, 11, 3)
-    with pytest.raises(CommandFailed, match="the log begins after 10"):
-        tail_after(log, 9, 1)
 
 
 @pytest.mark.slow

@@ -63,6 +63,16 @@ class DirectoryNotEmpty(SnapshotRefused):
     """The data directory into which a snapshot should be restored has contents."""
 
 
+class InterruptedRestore(SnapshotRefused):
+    """A restore into the same data directory was killed, and has left the directory `path`."""
+
+    def __init__(self, path: str, wal_dir: str) -> None:
+        super().__init__(f"{path} is left from an interrupted restore")
+        self.path = path
+        # Empty unless it exists.  It may be another member's, if the killed run had another one.
+        self.wal_dir = wal_dir
+
+
 @dataclass(frozen=True)
 class RestoreTask:
     """The settings of `snapshot restore`, named like its flags."""
@@ -220,10 +230,8 @@ def _check_directories(task: RestoreTask, disk: Disk) -> None:
     except OSError:
         held = ["what cannot be read"]
     if held == [RESTORING]:  # left by a run that was killed
-        path = f"{task.data_dir}/{RESTORING}"
-        # The log may be another member's, if the flag differs from that of the killed run.
-        log = f", and move {task.wal_dir} away" if _exists(task.wal_dir, disk) else ""
-        raise SnapshotRefused(f"an interrupted restore has left {path}; remove it{log}")
+        wal_dir = task.wal_dir if _exists(task.wal_dir, disk) else ""
+        raise InterruptedRestore(f"{task.data_dir}/{RESTORING}", wal_dir)
     if held:
         raise DirectoryNotEmpty(f'data-dir "{task.data_dir}" not empty or could not be read')
     _check_no_log(task.wal_dir, disk)

@@ -7,15 +7,10 @@ import json
 import sys
 import time
 
-from trioetcd.actors.backend.backend import Backend
 from trioetcd.actors.backend.defragmenter import log_defragmented, log_defragmenting
-from trioetcd.actors.backend.engine import Engine, MemoryEngine
+from trioetcd.actors.backend.engine import Engine
 from trioetcd.actors.bolt.reader import BoltCorrupt
-from trioetcd.actors.bolt.snapshot_contents import rows_for_new_cluster
-from trioetcd.actors.bolt.snapshot_file import open_database
-from trioetcd.actors.lease.table import LeaseTable
 from trioetcd.actors.mvcc.hash import KVHash
-from trioetcd.actors.mvcc.store import Store
 from trioetcd.cli.errors import CommandFailed
 from trioetcd.cli.formatting import Table, binary_size, unsupported_format
 from trioetcd.cli.log_output import LineLog
@@ -23,10 +18,9 @@ from trioetcd.cli.pflag import Flag
 from trioetcd.cli.util.command import Command, Invocation
 from trioetcd.cli.util.data_dir import as_snapshot, opened
 from trioetcd.cli.util.read_progress import with_read_progress
+from trioetcd.server.offline.key_hash import hash_keys, load_snapshot
 from trioetcd.wire.errors import EtcdError
 from trioetcd.wire.net.network import reason
-
-MIN_TTL = 1  # a store that is only read grants no leases
 
 
 def defrag(invocation: Invocation) -> None:
@@ -70,32 +64,21 @@ def _load(invocation: Invocation, path: str) -> Engine:
     except OSError as error:
         raise CommandFailed(f"stat {path}: {reason(error)}") from error
     try:
-        engine = MemoryEngine()
-        engine.begin()
-        for bucket, rows in rows_for_new_cluster(open_database(source)):
-            engine.append(bucket, rows)
-        engine.commit()
+        return load_snapshot(source)
     except BoltCorrupt as error:
         raise CommandFailed(str(error)) from error
     except OSError as error:  # reading fails, not opening, if the path is a directory
         raise CommandFailed(f"read {path}: {reason(error)}") from error
     finally:
         source.close()
-    return engine
 
 
 def _hash(engine: Engine, revision: int) -> KVHash:
     """Raises CommandFailed."""
-    rows = Backend(engine)
-    store = Store(rows, LeaseTable(rows, min_ttl=MIN_TTL))
-    store.restore()
     try:
-        found = KVHash(store, revision)
+        return hash_keys(engine, revision)
     except EtcdError as error:
         raise CommandFailed(str(error).removeprefix("etcdserver: ")) from error
-    while found.step():
-        pass
-    return found
 
 
 def _show(invocation: Invocation, found: KVHash) -> None:

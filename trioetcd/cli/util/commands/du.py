@@ -31,8 +31,10 @@ from trioetcd.cli.du.report import (
 from trioetcd.cli.errors import CommandFailed, Misused
 from trioetcd.cli.pflag import Flag
 from trioetcd.cli.util.command import Command, Invocation
-from trioetcd.cli.util.data_dir import as_snapshot, is_go, locked, opened, places
+from trioetcd.cli.util.data_dir import as_snapshot, opened
+from trioetcd.cli.util.messages.data_dir import explained
 from trioetcd.cli.util.step_progress import StepProgress
+from trioetcd.server.offline.data_dir import is_go, locked, places
 from trioetcd.wire.net.network import reason
 
 SCANNED_ROWS = 1000  # at a time
@@ -59,7 +61,7 @@ def du(invocation: Invocation) -> None:
 
 def _read(disk: Disk, path: str, ledger: Ledger, progress: StepProgress) -> DatabaseFile:
     """Raises CommandFailed."""
-    with _naming_damage(path):
+    with explained(), _naming_damage(path):
         if not os.path.isdir(path):
             with as_snapshot(path) as file:
                 return _read_file(disk, file, ledger, progress)

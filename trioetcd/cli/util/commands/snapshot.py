@@ -27,6 +27,7 @@ from trioetcd.cli.util.read_progress import with_read_progress
 from trioetcd.cli.util.second_process import begun
 from trioetcd.server.offline.restore import (
     DirectoryNotEmpty,
+    InterruptedRestore,
     RestoreTask,
     check_task,
     reserved,
@@ -177,10 +178,19 @@ def _log() -> LineLog:
 def _restore_errors(path: str) -> Iterator[None]:
     try:
         yield
-    except (BadURL, BadInitialCluster, BoltCorrupt, SnapshotRefused) as error:
+    except (BadURL, BadInitialCluster, BoltCorrupt) as error:
         raise CommandFailed(str(error)) from error
+    except SnapshotRefused as error:
+        raise CommandFailed(describe_refusal(error)) from error
     except OSError as error:
         raise CommandFailed(f"open {error.filename or path}: {reason(error)}") from error
+
+
+def describe_refusal(error: SnapshotRefused) -> str:
+    if not isinstance(error, InterruptedRestore):
+        return str(error)
+    log = f", and move {error.wal_dir} away" if error.wal_dir else ""
+    return f"an interrupted restore has left {error.path}; remove it{log}"
 
 
 COMMANDS = [

@@ -26,7 +26,8 @@ from trioetcd.cli.errors import CommandFailed
 from trioetcd.cli.formatting import unsupported_format
 from trioetcd.cli.pflag import Flag
 from trioetcd.cli.util.command import Command, Invocation
-from trioetcd.cli.util.data_dir import listed, places
+from trioetcd.cli.util.messages.data_dir import explained
+from trioetcd.server.offline.data_dir import listed, places
 from trioetcd.wire.pb import etcdserverpb
 from trioetcd.wire.pb.pool import is_repeated
 
@@ -47,7 +48,8 @@ def dump(invocation: Invocation) -> None:
     given = invocation.only_argument("wal dump requires a data directory or a WAL directory")
     if invocation.format not in ("simple", "json"):
         raise unsupported_format(invocation.format)
-    directory = _log_of(invocation, given)
+    with explained():
+        directory = _log_of(invocation, given)
     counts, others = Counter[str](), Counter[str]()
     last = 0
     try:
@@ -72,7 +74,7 @@ def _listed(counts: Counter[str]) -> str:
 
 
 def _log_of(invocation: Invocation, given: str) -> str:
-    """Raises CommandFailed."""
+    """Raises CommandFailed or DataDirError."""
     if any(name.endswith(".wal") for name in listed(invocation.disk, given)):
         return given.rstrip("/")
     directory = places(given)[1]

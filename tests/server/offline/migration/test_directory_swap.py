@@ -5,7 +5,7 @@ import random
 
 import pytest
 
-from trioetcd.cli.util.directory_swap import MOVING, Exchange
+from trioetcd.server.offline.migration.directory_swap import MOVING, Exchange
 from trioetcd.testing.disk import SimulatedDisk
 
 

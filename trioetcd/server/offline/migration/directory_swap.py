@@ -10,7 +10,7 @@ import re
 from dataclasses import dataclass
 
 from trioetcd.actors.wal.disk import Disk
-from trioetcd.cli.errors import CommandFailed
+from trioetcd.server.offline.migration.errors import NotSetAside
 from trioetcd.server.storage.leftovers import MOVING
 
 _FOLDERS = ("snap", "wal", "wal.tmp")  # in which files are made
@@ -43,7 +43,7 @@ class Exchange:
         return f"{self.directories[-1]}{MOVING}/wal"
 
     def repair(self, disk: Disk) -> None:
-        """Finish the renames of an interrupted run.  Raises CommandFailed."""
+        """Finish the renames of an interrupted run.  Raises NotSetAside."""
         for directory in self.directories:
             if not _exists(disk, directory) and _exists(disk, directory + MOVING):
                 _require_set_aside(disk, directory)
@@ -79,11 +79,7 @@ def _require_set_aside(disk: Disk, directory: str) -> None:
     parent, name = os.path.split(directory)
     old = re.compile(rf"{re.escape(name)}\.(etcd|trioetcd)(\.[0-9]+)?")
     if not any(map(old.fullmatch, disk.list(parent or "."))):
-        raise CommandFailed(
-            f"{directory} is missing, but no migration has set it aside, so {directory}{MOVING} "
-            f"may be incomplete or outdated: put {directory} back and repeat this command; if it "
-            f"is lost, move {directory}{MOVING} away, because the member has no data to convert"
-        )
+        raise NotSetAside(directory, directory + MOVING)
 
 
 def _move_in(disk: Disk, directory: str) -> None:

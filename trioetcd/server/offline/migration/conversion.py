@@ -64,32 +64,36 @@ from trioetcd.actors.snapshot.recovery import Recovered, recover, recover_from_f
 from trioetcd.actors.snapshot.transfer import metadata_of, store_all
 from trioetcd.actors.wal.disk import Disk
 from trioetcd.actors.wal.records import SnapshotRecord
-from trioetcd.actors.wal.segments import LogCorrupt, SegmentsBroken
+from trioetcd.actors.wal.segments import LogCorrupt, SegmentsBroken, segments
 from trioetcd.actors.wal.writer import LogWriter
+from trioetcd.server.offline.data_dir import listed
+from trioetcd.server.offline.migration.errors import (
+    CannotMove,
+    FileLost,
+    HasQuotas,
+    HasReplicas,
+    MalformedVersion,
+    NeedsDowngrade,
+    NoLog,
+    UnappliedLog,
+    UnsupportedVersion,
+    V2KeysInLog,
+    V2KeysInSnapshot,
+)
 from trioetcd.wire.errors import EtcdError
 from trioetcd.wire.pb import etcdserverpb, membershippb
+
+
+def check_log(disk: Disk, wal: str) -> None:
+    """Raise NoLog if a directory has no log, and DataDirError if it cannot be listed."""
+    if not segments(listed(disk, wal)):
+        raise NoLog(f"no WAL files in {wal}")
+
 
 # Reading the data directory of etcd
 
 _VERSION, _ATTRIBUTES = FIELDS["cluster_version_set"], FIELDS["cluster_member_attr_set"]
 _KNOWN = frozenset({*FIELDS.values(), DOWNGRADE_VERSION_TEST}) - {FIELDS["ID"], FIELDS["v2"]}
-
-
-_NEW_SNAPSHOT = "then restart etcd with --snapshot-count=1, put two keys and stop it"
-_V2_IN_LOG = (
-    "the log holds requests for keys of the v2 API ({}), which trioetcd cannot keep: stop the "
-    "programs that use that API, start etcd, list the remaining keys with `ETCDCTL_API=2 etcdctl "
-    "ls --recursive --sort`, write those that are needed with the v3 API, and remove them all; "
-    f"{_NEW_SNAPSHOT}, so that a snapshot replaces the old log entries"
-)
-_ADD_AGAIN = (
-    "if the other members have a leader, remove this member, and add it again with an empty data "
-    "directory; otherwise keep its files"
-)
-
-
-class CannotMove(Exception):
-    """A member that cannot be moved; the message says why, and what to do."""
 
 
 @dataclass(frozen=True)
@@ -116,9 +120,9 @@ def read_member(disk: Disk, wal: str, snap: str) -> StoppedMember:
     database, index = find_database(disk, snap, start.index)
     last = start.index + len(recovered.entries)
     if index > last:
-        raise CannotMove(
+        raise FileLost(
             f"{database} includes log entry {index}, but {wal} ends at {last}: a part of the log "
-            f"is lost; {_ADD_AGAIN}"
+            "is lost"
         )
     state = recovered.hard_state
     applied = recovered.entries[: index - start.index]
@@ -134,7 +138,7 @@ def read_member(disk: Disk, wal: str, snap: str) -> StoppedMember:
         for entry in recovered.entries[len(applied) :]:
             _check(entry, later)
     except HasV2Keys as error:
-        raise CannotMove(f"{error}; {_NEW_SNAPSHOT}, so that it saves a new snapshot") from error
+        raise V2KeysInSnapshot(str(error)) from error
     except (DecodeError, Malformed) as error:
         raise CannotMove(f"{wal} has an entry that trioetcd cannot apply: {error}") from error
     return StoppedMember(
@@ -154,7 +158,7 @@ def find_database(disk: Disk, snap: str, start: int) -> tuple[str, int]:
     """Return the path of the database that belongs to the log, and the last entry in it.
 
     A database received from the leader stays next to the old one until the member installs it.
-    `start` is the index of the log's snapshot.  Raises CannotMove, BoltCorrupt or OSError.
+    `start` is the index of the log's snapshot.  Raises FileLost, BoltCorrupt or OSError.
     """
     found = 0
     for name in ("db", f"{start:016x}.snap.db"):
@@ -165,9 +169,9 @@ def find_database(disk: Disk, snap: str, start: int) -> tuple[str, int]:
             found = int.from_bytes(small_bucket(reader, META).get(CONSISTENT_INDEX, b""), "big")
         if found >= start:
             return path, found
-    raise CannotMove(
+    raise FileLost(
         f"{snap}/db includes log entry {found}, but the log begins after {start}: a file is "
-        f"missing or was replaced; {_ADD_AGAIN}"
+        "missing or was replaced"
     )
 
 
@@ -254,11 +258,11 @@ def _apply(data: bytes, membership: Membership) -> None:
 
 
 def _apply_v2(request: etcdserverpb.Request, membership: Membership) -> None:
-    """Raises CannotMove."""
+    """Raises V2KeysInLog."""
     try:
         apply_v2(request, membership)
     except ValueError as error:
-        raise CannotMove(_V2_IN_LOG.format(f"{request.Method} {request.Path}")) from error
+        raise V2KeysInLog(f"{request.Method} {request.Path}") from error
 
 
 def _check(entry: Entry, membership: Membership) -> None:
@@ -345,10 +349,6 @@ _SINCE_3_5 = frozenset(
         "downgrade_info_set",
     )
 )
-_APPLY_FIRST = (
-    "start the member once more with trioetcd, wait until it has caught up, stop it with "
-    "SIGTERM, and repeat this command"
-)
 
 
 def target_version(asked: str, engine: Engine, *, force: bool) -> str:
@@ -357,27 +357,22 @@ def target_version(asked: str, engine: Engine, *, force: bool) -> str:
     It never exceeds the current one.  A lower one requires that all members are moved at once.
 
     Raises:
-        CannotMove: other members may run with a higher one.
+        NeedsDowngrade: other members may run with a higher one, and `force` is not set.
+        MalformedVersion, UnsupportedVersion
     """
     cluster = (engine.get(CLUSTER, VERSION_KEY) or b"").decode()
     try:
         current = parse_version(cluster) if cluster else OLDEST
         wanted = parse_version(asked if asked.count(".") > 1 else f"{asked}.0") if asked else None
     except ValueError as error:
-        raise CannotMove(f"--target-version: {error}; use 3.4, 3.5, 3.6 or 3.7") from error
+        raise MalformedVersion(str(error)) from error
     if wanted is None:
         wanted = current
     elif not OLDEST <= wanted < (NEWEST[0], NEWEST[1] + 1, 0):
-        raise CannotMove(f"--target-version {asked}: only versions 3.4 to 3.7 are supported")
+        raise UnsupportedVersion(asked)
     major, minor, _ = wanted
     if wanted[:2] < current[:2] and not force and len(engine.scan(MEMBERS, b"", None, 2)) > 1:
-        raise CannotMove(
-            f"the cluster's version is {cluster}, and etcd {major}.{minor} cannot join a newer "
-            "cluster: while the cluster is running, use `trioetcd ctl downgrade enable "
-            f"{major}.{minor}`, then start each member with --reported-version={major}.{minor}.0; "
-            "or, if you have stopped all members to migrate them back together, repeat this "
-            "command with --force"
-        )
+        raise NeedsDowngrade(cluster, f"{major}.{minor}")
     return _shown(min((major, minor, 0), current))
 
 
@@ -393,25 +388,19 @@ def write_for_etcd(
     Returns the snapshot with which the log begins.  `version` is the cluster's.
 
     Raises:
-        CannotMove: the member must apply more of its log first.
-        OSError
+        UnappliedLog, HasQuotas, HasReplicas, OSError
     """
     if engine.get(META, CONF_STATE) is None:
-        raise CannotMove(f"the database is empty: {_APPLY_FIRST}")
+        raise UnappliedLog("the database is empty")
     if any(map(is_quota, engine.scan(ALARM, b"", None, 1))):  # their rows come first
-        raise CannotMove(
-            "the cluster has quotas, which etcd cannot enforce: start the member, remove them with "
-            "`trioetcd ctl quota remove`, stop it, and repeat this command"
-        )
+        raise HasQuotas("the cluster has quotas, which etcd cannot enforce")
     snapshot = engine.snapshot()
     try:
         applied = metadata_of(snapshot)
         members = [Member.from_json(value) for _, value in snapshot.rows(MEMBERS)]
         if any(member.is_replica for member in members):
-            raise CannotMove(
-                "the cluster has replicas, which would exceed etcd's limit on learners: start the "
-                "member, remove the replicas with `trioetcd ctl member remove`, stop the member, "
-                "and repeat this command"
+            raise HasReplicas(
+                "the cluster has replicas, which would exceed etcd's limit on learners"
             )
         removed = [int(key, 16) for key, _ in snapshot.rows(MEMBERS_REMOVED)]
         rest = _rest(recovered, applied, parse_version(version))
@@ -437,21 +426,20 @@ def write_for_etcd(
 
 
 def _rest(recovered: Recovered, applied: SnapshotMetadata, version: Version) -> list[Entry]:
-    """Return the log entries that the database does not include.  Raises CannotMove."""
+    """Return the log entries that the database does not include.  Raises UnappliedLog."""
     start = 0 if recovered.snapshot is None else recovered.snapshot.metadata.index
     if not max(start, 1) <= applied.index <= start + len(recovered.entries):
-        raise CannotMove(
-            f"the database is at log entry {applied.index}, which is outside the range of the log: "
-            f"{_APPLY_FIRST}"
+        raise UnappliedLog(
+            f"the database is at log entry {applied.index}, which is outside the range of the log"
         )
     if applied.conf_state.voters_outgoing:
-        raise CannotMove(f"a membership change is in progress: {_APPLY_FIRST}")
+        raise UnappliedLog("a membership change is in progress")
     rest = recovered.entries[applied.index - start :]
     first = next(unreadable(rest, version), None)
     if first is not None:
-        raise CannotMove(
+        raise UnappliedLog(
             f"log entry {first[0]} ({first[1]}) is not applied yet, and etcd "
-            f"{version[0]}.{version[1]} cannot apply it: {_APPLY_FIRST}"
+            f"{version[0]}.{version[1]} cannot apply it"
         )
     return rest
 

@@ -13,8 +13,10 @@ The replay starts from a base, the state before the log's first entry:
 Pure but for the disk that callers pass, which is only read.
 """
 
-from collections.abc import Callable, Iterable, Iterator, Sequence
+from collections.abc import Iterable, Iterator, Sequence
 from dataclasses import dataclass, field
+from enum import Enum, auto
+from typing import NamedTuple
 
 from google.protobuf.message import DecodeError
 
@@ -49,25 +51,53 @@ from trioetcd.actors.wal.disk import Disk
 from trioetcd.actors.wal.reader import LogContents, SnapshotUnknown, read_log
 from trioetcd.actors.wal.records import SnapshotRecord
 from trioetcd.actors.wal.segments import LogCorrupt, SegmentsBroken
+from trioetcd.server.offline.progress import Progress
 from trioetcd.server.offline.restore import FIRST_TERM
 from trioetcd.server.storage.offline_state import OfflineState
 from trioetcd.wire.pb import etcdserverpb, leasepb, mvccpb
 
-type ShowStep = Callable[[str, int, int], None]  # the step, how much is done, and the total or 0
+# The report
 
-# Rows
-
-PAGE_ROWS = 2000
 MAX_FAULTS = 20  # faults that are described; the rest is counted
-USERS = (AUTH, AUTH_USERS, AUTH_ROLES)
-_POSITIONS = (CONSISTENT_INDEX, TERM, FINISHED_COMPACTION, STORAGE_VERSION)
+
+
+class RowCounts(NamedTuple):
+    rows: int
+    keys: int
+    alive: int  # keys that are not deleted
+
+
+class LogExtent(NamedTuple):
+    """Indexes of log entries."""
+
+    start: int  # the entries follow it
+    last: int
+    committed: int  # at least
+    applied: int  # the database's last entry
+
+
+class Compared(NamedTuple):
+    """The log was replayed, and the result compared with the database."""
+
+    rows: int
+    since_revision: int | None  # that of the snapshot; None if the replay began at the first entry
+
+
+class NotReplayed(Enum):
+    """Why the state at the snapshot cannot be rebuilt from the database."""
+
+    USERS_CHANGED = auto()
+    QUOTAS_CHANGED = auto()
+    COMPACTED = auto()
 
 
 @dataclass
 class DirectoryReport:
-    """Counts of what was checked, and the faults."""
+    """What was checked, and the faults.  A part is None if its check was not reached."""
 
-    notes: list[str] = field(default_factory=list)
+    rows: RowCounts | None = None
+    log: LogExtent | None = None
+    replay: Compared | NotReplayed | None = None
     faults: list[str] = field(default_factory=list)
     fault_count: int = 0
     is_replayed: bool = False  # otherwise it is unknown whether the database agrees with the log
@@ -78,7 +108,14 @@ class DirectoryReport:
             self.faults.append(text)
 
 
-def check_rows(engine: Engine, report: DirectoryReport, progress: ShowStep) -> None:
+# Rows
+
+PAGE_ROWS = 2000
+USERS = (AUTH, AUTH_USERS, AUTH_ROLES)
+_POSITIONS = (CONSISTENT_INDEX, TERM, FINISHED_COMPACTION, STORAGE_VERSION)
+
+
+def check_rows(engine: Engine, report: DirectoryReport, progress: Progress) -> None:
     """Check that each row fits its bucket and key, and that a key's versions follow each other."""
     compacted = revision_of(engine.get(META, SCHEDULED_COMPACTION))
     leases = {int.from_bytes(key, "big") for key, _ in rows_of(engine, LEASE)}
@@ -105,7 +142,7 @@ def check_rows(engine: Engine, report: DirectoryReport, progress: ShowStep) -> N
                 f"key {_shown(key)} is attached to lease {found.lease:x}, which does not exist"
             )
     alive = sum(found is not None for found in newest.values())
-    report.notes.append(f"rows: {count} of {len(newest)} keys, {alive} of them alive")
+    report.rows = RowCounts(count, len(newest), alive)
 
 
 def _contradiction(
@@ -233,7 +270,7 @@ _UNCHANGED_BUCKETS = (*USERS, CLUSTER, MEMBERS, MEMBERS_REMOVED)
 _AUTH_REQUEST = "auth_"
 
 
-class Replay:
+class _LogReplay:
     """Applies log entries to a database in memory, and compares that with the member's `engine`."""
 
     def __init__(
@@ -242,7 +279,7 @@ class Replay:
         cluster_id: int,
         election_timeout: float,
         heartbeat_interval: float,
-        progress: ShowStep,
+        progress: Progress,
     ) -> None:
         self._engine = engine
         self._cluster_id = cluster_id
@@ -256,7 +293,7 @@ class Replay:
         compared = 0
         for bucket in ALL:
             compared += compare(bucket, self._engine, offline.engine, FIRST_REVISION, report)
-        report.notes.append(f"replayed from the first entry: {compared} rows compared")
+        report.replay = Compared(compared, None)
         report.is_replayed = True
 
     def compare_since(
@@ -264,13 +301,10 @@ class Replay:
     ) -> None:
         requests = {name for entry in entries for name in _requests(entry)}
         if any(name.startswith(_AUTH_REQUEST) for name in requests - {"authenticate"}):
-            report.notes.append(
-                "not replayed: users or roles have changed since the snapshot, and their earlier "
-                "state is not stored"
-            )
+            report.replay = NotReplayed.USERS_CHANGED
             return
         if requests & {"quota_set", "quota_remove"}:
-            report.notes.append("not replayed: quotas have changed since the snapshot")
+            report.replay = NotReplayed.QUOTAS_CHANGED
             return
         now = _newest(self._engine)
         compacted = revision_of(self._engine.get(META, SCHEDULED_COMPACTION))
@@ -293,7 +327,7 @@ class Replay:
         else:  # a compaction may have removed the rows with which a guess would succeed
             lacks_base = "compaction" in requests and compacted > now - len(entries)
         if lacks_base:
-            report.notes.append("not replayed: history is compacted beyond the snapshot")
+            report.replay = NotReplayed.COMPACTED
             return
         if not has_base:
             report.fault(
@@ -302,9 +336,7 @@ class Replay:
             return
         self._progress("comparing the rows", 0, 0)
         compared = compare(KEY, self._engine, offline.engine, guess, report)
-        report.notes.append(
-            f"replayed from the snapshot on: {compared} rows since revision {guess} compared"
-        )
+        report.replay = Compared(compared, guess)
         report.is_replayed = True
 
     def _replayed(self, engine: Engine, conf_state: ConfState, entries: list[Entry]) -> Backend:
@@ -389,7 +421,7 @@ def verify(
     wal: str,
     snap: str,
     engine: Engine,
-    progress: ShowStep,
+    progress: Progress,
     *,
     since_snapshot: bool = False,
     election_timeout: float = 1.0,
@@ -408,13 +440,9 @@ def verify(
         return report
     start, last = log.snapshot.index, log.snapshot.index + len(log.entries)
     applied = int.from_bytes(engine.get(META, CONSISTENT_INDEX) or b"", "big")
-    shown = f"entries {start + 1} to {last}" if last > start else f"no entry after {start}"
     # The log records its commit index only at times; applied entries are committed, too.
     committed = max(log.hard_state.commit, start, min(applied, last))
-    qualified = "up to" if committed == last else "at least up to"
-    report.notes.append(
-        f"log: {shown}, committed {qualified} {committed}; database: up to {applied}"
-    )
+    report.log = LogExtent(start, last, committed, applied)
     if not start <= applied <= last:
         report.fault(
             f"the database is at entry {applied}, but the log has entries {start + 1} to {last}"
@@ -425,7 +453,7 @@ def verify(
         return report
     entries = log.entries[: applied - start]
     metadata = etcdserverpb.Metadata.FromString(log.metadata)
-    replay = Replay(engine, metadata.ClusterID, election_timeout, heartbeat_interval, progress)
+    replay = _LogReplay(engine, metadata.ClusterID, election_timeout, heartbeat_interval, progress)
     if start == 0:
         replay.compare_all(entries, report)
     else:

@@ -1,4 +1,4 @@
-"""Applies the entries that a stopped member's database lacks, for `migrate --output`.
+"""Applies the entries that a stopped member's database lacks, for a new cluster.
 
 A log records its commit index late, so an entry after that index may have been acknowledged.  The
 whole log is therefore applied, as if the member had become the leader.  Of all members, the one
@@ -23,12 +23,10 @@ from trioetcd.actors.snapshot.transfer import store_all
 from trioetcd.actors.wal.disk import Disk
 from trioetcd.actors.wal.reader import LogContents, read_log, snapshot_records
 from trioetcd.actors.wal.records import SnapshotRecord
-from trioetcd.cli.errors import CommandFailed
 from trioetcd.server.config.node_settings import NodeSettings
+from trioetcd.server.offline.migration.errors import CannotMove, LogDoesNotContinue
 from trioetcd.server.offline.scratch import scratch_directory
 from trioetcd.server.storage.offline_state import OfflineState
-
-_START_AGAIN = "start the member once more, let it catch up, and stop it with SIGTERM"
 
 
 @dataclass(frozen=True)
@@ -62,20 +60,19 @@ def tail_after(log: LogContents, applied: int, applied_term: int) -> LogTail:
     """Return what follows the database's last entry.  `applied_term` is 0 if it is unknown.
 
     Raises:
-        CommandFailed: the log does not continue the database.
+        LogDoesNotContinue
     """
     start, commit = log.snapshot, log.hard_state.commit
     if applied < start.index:
-        raise CommandFailed(
-            f"the database includes log entry {applied}, but the log begins after {start.index}: "
-            f"{_START_AGAIN}"
+        raise LogDoesNotContinue(
+            f"the database includes log entry {applied}, but the log begins after {start.index}"
         )
     terms = [start.term, *(entry.term for entry in log.entries)]
     if applied > log.last_index:  # etcd may apply an entry before its own log has it
         return LogTail([], applied, max(applied_term, terms[-1]), applied)
     if applied_term not in (0, terms[applied - start.index]):  # a later leader has replaced it
-        raise CommandFailed(
-            f"the log and the database disagree on the term of entry {applied}: {_START_AGAIN}"
+        raise LogDoesNotContinue(
+            f"the log and the database disagree on the term of entry {applied}"
         )
     requests = list(filter(is_request, log.entries[applied - start.index :]))
     return LogTail(requests, commit, terms[-1], log.last_index)
@@ -86,7 +83,7 @@ def replayed(rows: Iterable[tuple[str, list[Row]]], tail: LogTail) -> Iterator[E
     """Yield a temporary database that has these rows, with the requests applied to them.
 
     Raises:
-        CommandFailed: a request is of an unknown kind.
+        CannotMove: a request is of an unknown kind.
         BackupError: there is no temporary space.
     """
     with (
@@ -110,5 +107,5 @@ def _apply(offline: OfflineState, entry: Entry) -> None:
     except UnknownEntry as error:
         request = v2_of(entry.data)
         if request is None or not request.Method:  # as in a snapshot, v2 keys are left out
-            raise CommandFailed(str(error)) from error
+            raise CannotMove(str(error)) from error
     offline.compact()
