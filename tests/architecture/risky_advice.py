@@ -44,14 +44,14 @@ def in_source() -> list[tuple[str, str]]:
     texts = [
         (path.as_posix(), text)
         for path in sources(*PACKAGES)
-        for text in _literals(tree_of(ROOT / path))
+        for text in literals(tree_of(ROOT / path))
     ]
     alerts = (ROOT / ALERTS).read_text(encoding="utf-8")
     texts += [(ALERTS, text) for text in re.findall(r'remedy: "(.*)"', alerts)]
     return [(path, text) for path, text in texts if " " in text and _RISKY.search(text)]
 
 
-def _literals(node: ast.AST) -> Iterator[str]:
+def literals(node: ast.AST) -> Iterator[str]:
     """The strings in this node, without docstrings and help texts.  `…` stands for a field."""
     match node:
         case ast.Expr(ast.Constant()):
@@ -64,4 +64,4 @@ def _literals(node: ast.AST) -> Iterator[str]:
             yield text
         case _:
             for child in ast.iter_child_nodes(node):
-                yield from _literals(child)
+                yield from literals(child)
