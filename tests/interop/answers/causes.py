@@ -13,6 +13,7 @@ from trioetcd.actors.mvcc import txn
 from trioetcd.actors.watch import hub
 from trioetcd.server.api.pipeline import write_queues
 from trioetcd.server.api.services import auth, snapshot
+from trioetcd.server.node import embedded_node
 from trioetcd.wire import errors
 from trioetcd.wire.back_pressure.backlog import Backlog
 from trioetcd.wire.grpc.server.server_protocol import ServerProtocol
@@ -23,6 +24,7 @@ ROOT_PASSWORD = "root"
 def refusal(error):
     async def refuse(members, patch):
         gate = members.odd._running.parts.gate
+        patch.setattr(embedded_node, "OtherHistory", None)  # `serve` does not stop at this one
         if error is errors.MemberDiskFull:
             gate.update_aside(True)
         elif error is errors.MemberDiffers:
