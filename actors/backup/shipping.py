@@ -184,9 +184,8 @@ class ArchiveWriter:
         elif self._is_snapshot_due():
             await self._ship_snapshot()
         elif unshipped.latest.index > self._shipment.tip.index:
-            waited = (
-                trio.current_time() - self._chain_extended_at + POLL_INTERVAL
-            )  # at the next look
+            # As of the next look.
+            waited = trio.current_time() - self._chain_extended_at + POLL_INTERVAL
             if waited < self._access.interval and not (is_last or unshipped.is_half_full):
                 return _Round.WAITING
             await self._ship_through(unshipped.latest.index)
