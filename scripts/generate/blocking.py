@@ -99,6 +99,8 @@ def proxied(kind: type) -> bool:
 
 
 def text_of(kind: type) -> str:
+    if trioetcd.client.BackgroundJob in kind.__bases__:
+        return "\n".join([f"class {kind.__name__}(BackgroundJob):", *doc_lines(kind.__doc__), ""])
     heading = f"class {kind.__name__}{type_parameters(kind)}:"
     lines = [heading, *doc_lines(kind.__doc__), *attribute_lines(kind)]
     generic = {str(name): word for name, word in type_arguments(kind)}

@@ -6,13 +6,15 @@ import sys
 from collections import deque
 from collections.abc import AsyncIterator, Awaitable, Callable, Iterable
 from contextlib import AbstractAsyncContextManager, nullcontext, suppress
+from datetime import timedelta
 from functools import cache, partial, wraps
+from math import inf
 from types import TracebackType
 from typing import Any
 
 import trio
 
-from trioetcd.client.background.work import BackgroundJob
+from trioetcd.client.background.work import BackgroundJob, waiting_seconds
 from trioetcd.client.base import BaseClient
 from trioetcd.client.bridge import proxies
 from trioetcd.client.bridge.asyncio_body import TaskBody, admit_call, note_caller
@@ -171,6 +173,15 @@ class Collection(Mapped, Proxy):
     """A proxy that supports `[]`, `in` and `len`: a cache."""
 
 
+class Background(Proxy):
+    """The proxy of a `BackgroundJob`, which may be waited for after Trio's run has ended."""
+
+    @wraps(BackgroundJob.wait)
+    async def wait(self, timeout: float | timedelta = inf) -> Any:  # noqa: ASYNC109
+        seconds = waiting_seconds(timeout)
+        return self._target._work.has_ended or await _call(self._target.wait, seconds)
+
+
 class Iteration(Proxy):
     """An async iterator.  After a cancelled `__anext__`, iteration continues without a gap."""
 
@@ -223,6 +234,8 @@ def _proxy_of(kind: type) -> Callable[[Any], Any] | None:
         return proxy_class(kind, Both if is_block else Iteration, _method)
     if is_block:
         return StartableBlock if kind is Startable else ValueBlock
+    if issubclass(kind, BackgroundJob):
+        return proxy_class(kind, Background, _method)
     if not has_waiting_methods(kind):
         return None
     return proxy_class(kind, Collection if hasattr(kind, "__getitem__") else Proxy, _method)
@@ -275,11 +288,11 @@ def _streaming(method: Callable[..., Awaitable[Any]]) -> Callable[..., Awaitable
     return stream
 
 
-def _work_method(function: Callable[..., BackgroundJob]) -> Callable[..., BackgroundJob]:
+def _work_method(function: Callable[..., BackgroundJob]) -> Callable[..., Any]:
     """The proxy's method for one that starts background work, such as `run_worker`."""
 
     @wraps(function)
-    def start(proxy: Proxy, *arguments: Any, **named: Any) -> BackgroundJob:
+    def start(proxy: Proxy, *arguments: Any, **named: Any) -> Any:
         _require_own_thread()
         bound = inspect.signature(function).bind(proxy._target, *arguments, **named)
         caller = AsyncioCaller(bound.arguments["function"], in_asyncio)
@@ -287,7 +300,7 @@ def _work_method(function: Callable[..., BackgroundJob]) -> Callable[..., Backgr
         with Undisturbed():
             job = function(*bound.args, **bound.kwargs)
             caller.attach(job._work)
-        return job
+        return in_asyncio(job)
 
     return start
 

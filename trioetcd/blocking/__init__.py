@@ -35,6 +35,7 @@ if TYPE_CHECKING:
     from trioetcd.blocking.interface import (
         STM,
         Auth,
+        BackgroundJob,
         Barrier,
         Cache,
         Client,
@@ -52,16 +53,17 @@ if TYPE_CHECKING:
         Run,
         Schedule,
         ScheduleControl,
+        ScheduledJob,
         Settings,
         SnapshotChunks,
         Terms,
         Watch,
+        Worker,
         open_client,
     )
     from trioetcd.blocking.lock import Lock
     from trioetcd.blocking.node import Node, open_node
     from trioetcd.blocking.startable import Startable
-    from trioetcd.client.background.work import BackgroundJob
     from trioetcd.client.recipes.cache import Change
 
 __all__ = [
@@ -89,11 +91,13 @@ __all__ = [
     "Run",
     "Schedule",
     "ScheduleControl",
+    "ScheduledJob",
     "Settings",
     "SnapshotChunks",
     "Startable",
     "Terms",
     "Watch",
+    "Worker",
     "open_client",
     "open_node",
     "timeout",

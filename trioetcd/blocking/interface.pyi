@@ -9,7 +9,6 @@ from trioetcd.blocking.callback_watch import CallbackWatch, WatchOptions
 from trioetcd.blocking.lock import Lock
 from trioetcd.blocking.startable import Startable
 from trioetcd.client.auth import Access, AuthStatus, Permission
-from trioetcd.client.background.work import BackgroundJob
 from trioetcd.client.cluster import Member
 from trioetcd.client.errors import InvalidSettings
 from trioetcd.client.lease import GrantedLease, TimeToLive
@@ -17,9 +16,7 @@ from trioetcd.client.maintenance import Alarm, KeysHash, MemberStatus, Quota, Sa
 from trioetcd.client.recipes.cache import Change
 from trioetcd.client.recipes.queue.protocol.dead_letters import DeadLetter
 from trioetcd.client.recipes.queue.status import QueueStatus
-from trioetcd.client.recipes.queue.worker import Worker
 from trioetcd.client.recipes.schedule.control import ScheduleStatus
-from trioetcd.client.recipes.schedule.scheduled_job import ScheduledJob
 from trioetcd.client.recipes.stm import Isolation
 from trioetcd.client.transport.endpoints import Kind, Retry
 from trioetcd.client.transport.tracing import Tracing
@@ -83,6 +80,33 @@ class Auth:
         """Return whether authentication is enabled."""
     def users(self) -> list[str]:
         """Return the names of all users."""
+
+class BackgroundJob:
+    """The result of `run_as_leader` or `on_change`, and the base of `ScheduledJob` and `Worker`.
+
+    Any thread may use `stop` and `is_running`.  The work continues even if you discard this object.
+    """
+    @property
+    def is_running(self) -> bool:
+        """Whether it accepts work in this process.
+
+        It is false after `stop`, once the client begins to close, and in a forked child.  It stays
+        true while the work pauses at the end of the main thread, since it may resume.
+        """
+    def stop(self) -> None:
+        """Start no further work in this process.  Work in progress continues in the background."""
+    def wait(self, timeout: float | timedelta = ...) -> bool:
+        """Wait until the work has ended, for at most `timeout` seconds, and return whether it has.
+
+            worker = client.queue("mails").run_worker(print)
+            worker.stop()
+            if not worker.wait(30):
+                print("a job is still running")
+
+        The work has ended once it has been stopped, its functions have returned, and their results
+        are recorded.  So its own function must not wait for it.  This call does not stop the work,
+        even after the timeout.  You can also use it after the client has closed.
+        """
 
 class Barrier:
     """A barrier at which programs `wait` for as long as another program holds it."""
@@ -1436,6 +1460,9 @@ class ScheduleControl:
     def status(self) -> ScheduleStatus | None:
         """Return the schedule's times and last runs, or None if there is no such schedule."""
 
+class ScheduledJob(BackgroundJob):
+    """A job from `Client.run_on_schedule`.  It keeps running even if you discard this object."""
+
 class Settings[T]:
     """The result of `Client.settings`, whose `current` object is replaced when the keys change.
 
@@ -1551,6 +1578,9 @@ class Watch:
         """Open the stream without a `with` block.  `close` ends it."""
     def close(self) -> None:
         """Stop the iteration.  Any thread may call it: a loop that waits for an item then ends."""
+
+class Worker(BackgroundJob):
+    """A worker from `Queue.run_worker`.  It keeps running even if you discard this object."""
 
 class WatchResponses:
     """A watch that returns the server's messages as they are, without listings."""

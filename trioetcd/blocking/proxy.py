@@ -6,6 +6,7 @@ code in Trio.  The classes here have none of the target's methods: `wrapping.py`
 subclass for each class of the Trio client.
 """
 
+import time
 from collections.abc import Callable
 from datetime import timedelta
 from functools import partial
@@ -13,11 +14,14 @@ from math import inf
 from typing import Any
 
 from trioetcd.blocking.jobs import JobCall
+from trioetcd.blocking.signatures import blocking_doc
+from trioetcd.client.background.work import BackgroundJob, waiting_seconds
 from trioetcd.client.bridge import limits, proxies
-from trioetcd.client.bridge.thread import Portal
+from trioetcd.client.bridge.thread import STOP_POLL_SECONDS, Portal
 from trioetcd.client.errors import LeaseLost
 from trioetcd.client.lease import Lease
 from trioetcd.client.recipes.lock import Hold
+from trioetcd.wire.support.portability.os_processes import steady_seconds
 
 
 class Proxy(proxies.Proxy):
@@ -79,6 +83,24 @@ class Held(Leased):
         return self.is_lost
 
     wait_lost.__doc__ = Hold.wait_lost.__doc__
+
+
+class Background(Proxy):
+    """The proxy of a `BackgroundJob`.  It makes no calls, because a job can outlast `close`."""
+
+    def _property(self, name: str) -> Any:
+        return self._attribute(name)
+
+    def wait(self, timeout: float | timedelta = inf) -> bool:
+        deadline = steady_seconds() + waiting_seconds(timeout)
+        while not self._target._work.has_ended:
+            limits.check(limits.entered())
+            if (remaining := deadline - steady_seconds()) <= 0:
+                return False
+            time.sleep(min(remaining, STOP_POLL_SECONDS))
+        return True
+
+    wait.__doc__ = blocking_doc(BackgroundJob.wait.__doc__)
 
 
 def as_async(function: Callable[..., Any], *arguments: Any, **named: Any) -> Callable[[], Any]:

@@ -21,7 +21,7 @@ from typing import Any
 
 from trioetcd.blocking.blocks import ValueBlock
 from trioetcd.blocking.jobs import JobCall, ThreadCaller
-from trioetcd.blocking.proxy import Held, Leased, Proxy, as_async
+from trioetcd.blocking.proxy import Background, Held, Leased, Proxy, as_async
 from trioetcd.blocking.reopening import Collection, LocalCopy, Reopened
 from trioetcd.blocking.signatures import blocking_doc, blocking_signature
 from trioetcd.blocking.startable import StartableBlock
@@ -38,7 +38,8 @@ from trioetcd.client.recipes.settings import Settings
 from trioetcd.client.transport.callers import on_callers_thread
 from trioetcd.client.value_stream import open_values
 
-READS = {"Cache.get", "Cache.text", "Stoppable.stop"}  # thread-safe: called without the loop
+# These methods are thread-safe, and are called without the loop.
+READS = {"BackgroundJob.stop", "Cache.get", "Cache.text", "Stoppable.stop"}
 
 
 def blocking(portal: Portal, value: Any) -> Any:
@@ -59,6 +60,13 @@ def proxy_of(kind: type) -> Callable[[Portal, Any], Any] | None:
         return partial(StartableBlock if kind is Startable else ValueBlock, blocking)
     if kind is Lease or is_held_by_lease(kind):
         return _subclass(kind, Held if kind is Hold else Leased)
+    if kind is BackgroundJob:
+        return _subclass(kind, Background)
+    if issubclass(kind, BackgroundJob):  # it adds nothing, and its proxy is a subclass too
+        base: Any = proxy_of(BackgroundJob)
+        return type(
+            kind.__name__, (base,), {"__doc__": kind.__doc__, "__module__": base.__module__}
+        )
     if not has_waiting_methods(kind):
         return None
     return _subclass(kind, {Cache: Collection, Settings: LocalCopy}.get(kind, Reopened))
@@ -128,7 +136,7 @@ def _evaluated(value: Any) -> Any:
 
 def _start_work(
     function: Callable[..., BackgroundJob], portal: Portal, /, *arguments: Any, **named: Any
-) -> BackgroundJob:
+) -> Any:
     """Call a method such as `run_worker`.  The work keeps the portal, and so the loop."""
 
     def argument_of(call: JobCall) -> Any:
@@ -149,7 +157,7 @@ def _start_work(
     finally:
         if started:
             caller.start_threads(started[0]._work, portal.loop.token)
-    return started[0]
+    return blocking(portal, started[0])
 
 
 def _for_trio(portal: Portal, value: Any) -> Any:

@@ -108,9 +108,7 @@ NEEDS_POOL = {
 }
 STOPS = """
 def main():
-    worker = queue.run_worker(lambda job: {})
-    while worker.is_running:
-        time.sleep(0.01)
+    queue.run_worker(lambda job: {}).wait()
 """
 
 

@@ -222,6 +222,7 @@ job = client.run_as_leader("x", lead)
 leads.wait()
 if os.fork() == 0:
     job.stop()
+    job.wait()
     print(job.is_running, client.count_prefix("x/"), flush=True)
     sys.exit()
 os.wait()

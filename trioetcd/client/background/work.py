@@ -41,7 +41,7 @@ class CutOff(Exception):
 
 
 class Work:
-    """One job, worker or callback.  Only `stop` may be called outside Trio's thread.
+    """One job, worker or callback.  Only `stop` and `has_ended` work outside Trio's thread.
 
     A recipe supplies the main function, which claims runs or items until `stopping` is set, and
     passes each of them to `call`.  While `is_paused`, it claims nothing, and gives back a claim
@@ -167,6 +167,11 @@ class Work:
 
     # -- For the client
 
+    @property
+    def has_ended(self) -> bool:
+        """Whether nothing of the work runs in this process."""
+        return self.ended.is_set() or self.lifetime.is_foreign
+
     def stop(self) -> None:
         """Stop claiming, and let the running functions take their time."""
         self.is_stopping = True
@@ -245,6 +250,11 @@ def time_limit_seconds(time_limit: float | timedelta | None) -> float:
     return inf if time_limit is None else duration_seconds("time_limit", time_limit, 0.001)
 
 
+def waiting_seconds(timeout: float | timedelta) -> float:
+    """Validate the `timeout` of a wait, which may be `inf`.  Raises ValueError."""
+    return inf if timeout == inf else duration_seconds("timeout", timeout, 0)
+
+
 async def _report_overrun(name: str, time_limit: float) -> None:
     await trio.sleep(time_limit + UNWIND_SECONDS)
     log.warning(
@@ -268,7 +278,7 @@ async def drain(works: Collection[Work]) -> None:
 class BackgroundJob:
     """The result of `run_as_leader` or `on_change`, and the base of `ScheduledJob` and `Worker`.
 
-    Any thread may use it.  The work continues even if you discard this object.
+    Any thread may use `stop` and `is_running`.  The work continues even if you discard this object.
     """
 
     def __init__(self, runner: Work) -> None:
@@ -286,6 +296,22 @@ class BackgroundJob:
     def stop(self) -> None:
         """Start no further work in this process.  Work in progress continues in the background."""
         self._work.stop()
+
+    async def wait(self, timeout: float | timedelta = inf) -> bool:  # noqa: ASYNC109
+        """Wait until the work has ended, for at most `timeout` seconds, and return whether it has.
+
+            worker = client.queue("mails").run_worker(print)
+            worker.stop()
+            if not await worker.wait(30):
+                print("a job is still running")
+
+        The work has ended once it has been stopped, its functions have returned, and their results
+        are recorded.  So its own function must not wait for it.  This call does not stop the work,
+        even after the timeout.  You can also use it after the client has closed.
+        """
+        with trio.move_on_after(waiting_seconds(timeout)):
+            await self._work.ended.wait()
+        return self._work.has_ended
 
 
 class BackgroundJobs:

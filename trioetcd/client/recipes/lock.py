@@ -25,8 +25,7 @@ from typing import Self
 import trio
 
 from trioetcd.client import txn
-from trioetcd.client.background.work import Work
-from trioetcd.client.durations import duration_seconds
+from trioetcd.client.background.work import Work, waiting_seconds
 from trioetcd.client.errors import LeaseLost, log, shown
 from trioetcd.client.kv import KV
 from trioetcd.client.lease import Lease, Leases
@@ -82,7 +81,7 @@ class Hold:
 
         Use it in place of a sleep between two rounds of work, to stop at once.
         """
-        seconds = inf if timeout == inf else duration_seconds("timeout", timeout, 0)
+        seconds = waiting_seconds(timeout)
         until_stopped = nullcontext() if self._work is None else self._work.until_stopped()
         with trio.move_on_after(seconds), until_stopped:
             await self.lease._wait_lost()

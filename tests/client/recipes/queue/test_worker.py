@@ -41,7 +41,7 @@ async def test_workers_finish_each_item_once_whatever_its_size_and_origin(client
     await all_done.wait()
     for worker in workers:
         worker.stop()
-        await worker._work.ended.wait()
+        await worker.wait()
     assert sorted(done) == sorted(values)
     assert await client.count_prefix("") == 0
 
@@ -342,5 +342,5 @@ async def test_a_worker_that_is_stopped_at_any_moment_after_its_last_job_cleans_
         await started.wait()
         await trio.sleep(0.05 + tenths / 10)
         worker.stop()
-        await worker._work.ended.wait()
+        await worker.wait()
         assert await local.count_prefix("__claims/") == 0
