@@ -185,6 +185,7 @@ def test_a_thread_learns_of_a_loss_and_of_the_close(etcd, kind, caplog):
         assert leaders.get(timeout=SECONDS).token > first.token
     assert (leaders.get_nowait(), etcd.client.leases()) == ("lost", [])
     assert "shutdown" not in caplog.text
+    assert "still running" not in caplog.text
 
 
 @pytest.mark.slow
@@ -243,19 +244,22 @@ async def test_a_function_that_ignores_its_loss_is_reported_again_and_again(auto
         client.run_as_leader("x", terms.lead)
         await trio.sleep(5)
         await client.delete(terms.leader.key)
-        await trio.sleep(1)
+        await trio.sleep(6)
         assert caplog.text.count("its function is still running") == 1
-        await trio.sleep(200)
-        assert caplog.text.count("its function is still running") == 6
+        await trio.sleep(195)
+        assert caplog.text.count("its function is still running") == 5
         await trio.sleep(500)
-        assert caplog.text.count("its function is still running") == 6
+        assert caplog.text.count("its function is still running") == 5
         terms._cleanup_seconds = 0
 
 
-async def test_a_function_that_ends_at_its_loss_or_stop_is_not_reported(autojump_clock, caplog):
-    terms = Terms()
+@pytest.mark.parametrize("seconds", [0, 1, 4.9])  # until a thread would look at `is_lost` again
+async def test_a_function_that_ends_at_its_loss_or_stop_is_not_reported(
+    autojump_clock, caplog, seconds
+):
+    terms = Terms(cleanup_seconds=seconds)
     async with open_node() as node, node.client() as client:
-        job = client.run_as_leader("x", terms.lead)
+        job = client.run_as_leader("x", terms.lead, grace=10)
         await trio.sleep(5)
         await client.delete(terms.leader.key)
         await trio.sleep(100)

@@ -22,7 +22,8 @@ from trioetcd.wire.support.tasks import background_tasks
 
 PAUSE_SECONDS = 1.0  # between terms, so that a function that ends at once does not flood the store
 # A function that outlasts its leadership is reported after the first pause, which then grows.
-REPORT_SECONDS = 0.1, 5.0, 15.0, 30.0, 60.0
+# The first pause leaves a function that polls `is_lost` the time to notice.
+REPORT_SECONDS = 5.0, 15.0, 30.0, 60.0
 
 
 def start_leader_job(
