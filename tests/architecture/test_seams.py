@@ -69,6 +69,7 @@ ALLOWED: dict[str, dict[str, str]] = {
         "actors/kernel/sampler.py": "looks at threads, on one of them",
         "trioetcd/client/maintenance.py": "waits for the disk beside the program's loop",
         "trioetcd/process/statements.py": "a variable for each thread, and none made",
+        "trioetcd/process/program_end.py": "looks at the program's threads, and none made",
         "trioetcd/process/signals.py": "signals come to the main thread only",
         "trioetcd/process/interrupts.py": "Ctrl-C comes to the main thread only",
         "trioetcd/cli/log_output.py": "a log file is compressed beside the server",
@@ -90,6 +91,8 @@ ALLOWED: dict[str, dict[str, str]] = {
         "trioetcd/compat/torchrun/heartbeat.py": "renews leases while torchrun blocks",
     },
     "clock": {
+        "trioetcd/blocking/callback_watch.py": "its thread pauses between logins",
+        "trioetcd/blocking/proxy.py": "the program's thread waits for a job",
         "wire/support/portability/linux_guardian.py": "a program of its own",
         "actors/backup/s3.py": "pauses between the attempts of a request, on its thread",
         "trioetcd/client/recipes/settings_parser/scalars.py": "parses dates and durations",
