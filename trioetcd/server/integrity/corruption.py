@@ -14,7 +14,6 @@ the alarms when the members agree again.  Replicas are not asked, so they cause 
 Source: etcd server/etcdserver/corrupt.go.
 """
 
-from collections import Counter
 from collections.abc import Awaitable, Callable, Collection, Hashable, Iterable, Mapping
 from functools import partial
 
@@ -27,6 +26,7 @@ from trioetcd.actors.kernel import ActorStopped
 from trioetcd.actors.mvcc.store import Store
 from trioetcd.server.api.pipeline.proposals import Proposals
 from trioetcd.server.api.pipeline.reads import Reads
+from trioetcd.server.integrity.counting import is_majority, majority_value
 from trioetcd.server.peer.links import Links
 from trioetcd.server.peer.protocol import HASH_KV, VERIFIED_HASH_KV
 from trioetcd.wire.errors import Compacted, EtcdError, MemberDamaged
@@ -331,16 +331,14 @@ class CorruptionChecks:
         `verified` member.
         """
         members = self._membership.members
-        voters = {voter.id for voter in self._membership.voters}
         states = {member: state for member, state in states.items() if member in members}
         if len(set(states.values())) <= 1:
             return []
         proven = {state for member, state in states.items() if member in verified}
-        votes = Counter(state for member, state in states.items() if member in voters)
-        for right, count in votes.items():
-            if count * 2 > len(voters) and (right in proven or not proven):
-                return [member for member, state in states.items() if state != right]
-        return [NO_MEMBER]
+        right = majority_value(states, self._voters())
+        if right is None or (proven and right not in proven):
+            return [NO_MEMBER]
+        return [member for member, state in states.items() if state != right]
 
     async def _disarm(self, agreeing: Collection[int]) -> None:
         """End the alarms of members that have the data of a majority, or have been removed.
@@ -348,9 +346,9 @@ class CorruptionChecks:
         An alarm that names no member needs all of them.  That of a sole member stays: nothing
         was compared.
         """
-        members, voters = self._membership.without_replicas, self._membership.voters
-        if 2 * sum(voter.id in agreeing for voter in voters) <= len(voters):
+        if not is_majority(agreeing, self._voters()):
             return
+        members = self._membership.without_replicas
         for row in self._alarms.get(CORRUPT):
             member = etcdserverpb.AlarmMember.FromString(row).memberID
             needed = {member} if member in members else members.keys()
@@ -360,6 +358,9 @@ class CorruptionChecks:
                 await self._propose(etcdserverpb.AlarmRequest.DEACTIVATE, member)
 
     # -- Steps
+
+    def _voters(self) -> set[int]:
+        return {voter.id for voter in self._membership.voters}
 
     def _others(self) -> list[int]:
         return self._membership.peers_of(self._own)

@@ -19,10 +19,10 @@ say that the majority is right: an outvoted member may hold writes that the majo
 Pure.
 """
 
-from collections import Counter
 from collections.abc import Collection, Mapping
 from dataclasses import dataclass
 
+from trioetcd.server.integrity.counting import is_majority, majority_value
 from trioetcd.server.integrity.differences import Fingerprint
 
 
@@ -43,10 +43,14 @@ class Poll:
         other member, because it has only compared them with itself.
         """
         allies = [self.leader, *(peer for peer, is_same in self.same.items() if is_same)]
-        if self._is_majority(sum(one in self.voters for one in allies)):
+        if is_majority(allies, self.voters):
             return {self.leader: True, **self.same}
         question = self.second_question
-        second = [one.keys for one in second_answers.values() if question and _fits(one, question)]
+        second = {
+            peer: one.keys
+            for peer, one in second_answers.items()
+            if question and _fits(one, question)
+        }
         if self._has_majority(self._other_checksums) or self._has_majority(second):
             return {self.leader: False}
         return {}
@@ -63,23 +67,20 @@ class Poll:
         Their first answers may say nothing about that.  For example, they have no checksum at a
         revision that only the leader has.  If a majority has one revision, it is the median.
         """
-        if not self._is_majority(len(self.opponents)) or self._has_majority(self._other_checksums):
+        could_outvote = is_majority(self.opponents, self.voters)
+        if not could_outvote or self._has_majority(self._other_checksums):
             return None
         states = sorted((self.answers[one] for one in self.opponents), key=lambda one: one.revision)
         return states[len(states) // 2]
 
     @property
-    def _other_checksums(self) -> list[int | None]:
+    def _other_checksums(self) -> dict[int, int | None]:
         """The opponents' checksums at the leader's revision, where they differ from its own."""
-        checksums = (self.answers[one].keys for one in self.opponents)
-        return [one for one in checksums if self.checksum not in (None, one)]
+        checksums = {peer: self.answers[peer].keys for peer in self.opponents}
+        return {peer: one for peer, one in checksums.items() if self.checksum not in (None, one)}
 
-    def _has_majority(self, checksums: Collection[int | None]) -> bool:
-        counts = Counter(one for one in checksums if one is not None)
-        return any(map(self._is_majority, counts.values()))
-
-    def _is_majority(self, count: int) -> bool:
-        return 2 * count > len(self.voters)
+    def _has_majority(self, checksums: Mapping[int, int | None]) -> bool:
+        return majority_value(checksums, self.voters) is not None
 
 
 def _fits(answer: Fingerprint, question: Fingerprint) -> bool:
