@@ -65,6 +65,14 @@ def test_imports_go_one_way(package: str, forbidden: tuple[str, ...]):
     assert imported_from(package, *forbidden) == {}
 
 
+@pytest.mark.parametrize("folder", ["api", "config", "healing", "peer", "storage"])
+def test_the_folders_that_integrity_uses_do_not_even_import_its_types(folder: str):
+    files = sources(f"trioetcd/server/{folder}")
+    imported = {other for path in files for other in imported_files(path, type_only=True)}
+    assert imported
+    assert imported.isdisjoint(sources("trioetcd/server/integrity"))
+
+
 def test_the_product_does_not_import_its_tests():
     files = sources("wire", "actors", "trioetcd")
     assert [str(path) for path in files if imports_any(path, "tests")] == []

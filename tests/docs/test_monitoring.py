@@ -22,8 +22,8 @@ from trioetcd.actors.kernel import InlineExecutor
 from trioetcd.actors.wal.disk import Space
 from trioetcd.server.api.roster.connections import Caller, Roster
 from trioetcd.server.metrics.disk_probe import DiskProbe
-from trioetcd.server.node.components import Seams
 from trioetcd.server.node.ports import Transport
+from trioetcd.server.node.seams import Seams
 from trioetcd.server.peer.protocol import Objection
 from trioetcd.server.storage.disk_meter import DiskMeter
 from trioetcd.server.storage.disk_policy import Usage
@@ -53,7 +53,7 @@ async def test_every_metric_is_there(autojump_clock, monkeypatch, tmp_path):
     monkeypatch.setattr(Transport, "expiries", lambda _: {"ca.pem": 1.0})
     client = Caller("", "host", Presented(expires=1), "")
     monkeypatch.setattr(Roster, "survey", AsyncMock(return_value={client: None}))
-    monkeypatch.setattr("trioetcd.server.metrics.page.RealDisk", object)
+    monkeypatch.setattr("trioetcd.server.node.metric_sources.RealDisk", object)
     monkeypatch.setattr(DiskProbe, "stalled_seconds", lambda _: 0.0)
     space = Space(1 << 40, 1 << 40, 0)
     monkeypatch.setattr(DiskMeter, "usage", lambda _: Usage(space, space, 0, 0, 0, 0))

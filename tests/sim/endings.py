@@ -82,7 +82,10 @@ class ClusterRollback(Ending):
         copies, ends = {}, {}
         for member in self._rng.sample(cluster.members, len(cluster.members)):
             await expect_writes(cluster, [member], 1, "before its copy")
-            copies[member], ends[member] = Image.of(member), member.node.parts.log_writer.end
+            copies[member], ends[member] = (
+                Image.of(member),
+                member.node.parts.storage.log_writer.end,
+            )
             latest = member.node.parts.store.revision
         await expect_writes(cluster, [member], 2, "after the copies")
         await until(lambda: all(recorded_log_end(one) > end for one, end in ends.items()))

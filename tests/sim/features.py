@@ -46,7 +46,7 @@ from trioetcd.server.api.services import watch
 from trioetcd.server.config.node_settings import SimpleTokenSettings
 from trioetcd.server.healing import origins
 from trioetcd.server.integrity import comparison
-from trioetcd.server.node import components
+from trioetcd.server.node import components, tree
 from trioetcd.server.node.duties import reclaimer
 from trioetcd.server.offline.archive.replay import open_replay
 from trioetcd.server.storage.state import ReplicatedState
@@ -206,7 +206,7 @@ class Leases(Feature):
     CHECKPOINT_SECONDS = 1.0
 
     def configure(self, members: Settings) -> Settings:
-        self._patch(components, "CHECKPOINT_SECONDS", self.CHECKPOINT_SECONDS)
+        self._patch(tree, "CHECKPOINT_SECONDS", self.CHECKPOINT_SECONDS)
         return _changed(members, lease_checkpoints=self._rng.random() < 0.5)
 
     async def watch(self, cluster: Cluster) -> None:
@@ -244,7 +244,7 @@ class Leases(Feature):
             if not (held := await client.renew_after(self.CHECKPOINT_SECONDS + delay)):
                 return
             await trio.sleep(2 * self.SYNC_SECONDS)
-            leases = list((await cluster.leader()).node.parts.lease_table.leases())
+            leases = list((await cluster.leader()).node.parts.state.leases.leases())
             promised = held.renewed[-1][0] + held.ttl - trio.current_time()
             with suppress(EtcdError):
                 await client.rpc("Lease/LeaseRevoke", ID=held.lease)

@@ -15,8 +15,8 @@ from trioetcd.actors.backend.engine import Engine
 from trioetcd.actors.backend.lmdb_files import has_database
 from trioetcd.actors.kernel import describe
 from trioetcd.server.config.node_settings import NodeSettings
-from trioetcd.server.node.components import Seams
 from trioetcd.server.node.running_node import RunningNode
+from trioetcd.server.node.seams import Seams
 from trioetcd.server.storage.data_directory import Databases
 from trioetcd.testing.disk import SimulatedDisk
 from trioetcd.testing.machine import Mount

@@ -14,10 +14,11 @@ from cryptography.hazmat.primitives.asymmetric.ed25519 import Ed25519PrivateKey
 from cryptography.hazmat.primitives.serialization import Encoding, NoEncryption, PrivateFormat
 
 from trioetcd.server.config.node_settings import NodeSettings
-from trioetcd.server.node.components import Seams
 from trioetcd.server.node.listening import bound
-from trioetcd.server.node.ports import PeerTLS, serve_lobby_at, start_peer_ports
+from trioetcd.server.node.peer_port import start_peer_ports
+from trioetcd.server.node.ports import PeerTLS, serve_lobby_at
 from trioetcd.server.node.running_node import RunningNode
+from trioetcd.server.node.seams import Seams
 from trioetcd.server.startup.start import StartupHooks, start_node
 from trioetcd.server.storage.data_directory import Databases
 from trioetcd.wire.support.log import Log, NullLog

@@ -214,7 +214,7 @@ def test_members_that_are_all_damaged_rebuild_from_their_logs(members: int, is_r
         await trio.sleep(3)
         before = await rows(cluster.members[0])
         for member in cluster.members:
-            member.node.parts.log_writer.cut()
+            member.node.parts.storage.log_writer.cut()
             if is_running:
                 assert member.flip_bit(KEY)
             else:

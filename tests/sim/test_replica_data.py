@@ -591,7 +591,7 @@ def test_a_deposed_leader_does_not_disown_a_replica_that_is_ahead_of_it():
         assert old.node.parts.core.leading_term
         parts = replica.node.parts
         standing = parts.self_report.standing().encode()
-        caller = Introduction(parts.cluster_id, parts.member_id, 0, standing=standing)
+        caller = Introduction(parts.storage.cluster_id, parts.member_id, 0, standing=standing)
         with pytest.raises(EtcdError) as refusal:
             await old.node.parts.arbiter.admit_call(caller)
         assert refusal.value.status is Status.UNAVAILABLE

@@ -20,7 +20,7 @@ from trioetcd.actors.backend.buckets import MEMBERS
 from trioetcd.actors.snapshot.actor import Retention
 from trioetcd.actors.wal import tail
 from trioetcd.server.node.listening import bound
-from trioetcd.server.node.ports import start_peer_ports
+from trioetcd.server.node.peer_port import start_peer_ports
 from trioetcd.server.node.running_node import RunningNode
 from trioetcd.server.peer import snapshots
 from trioetcd.server.startup.start import StartupHooks, start_node

@@ -23,6 +23,7 @@ from trioetcd.server.node.root_user import (
     STAYS_OPEN,
     RootSetup,
 )
+from trioetcd.server.node.running_node import RunningNode
 from trioetcd.testing.trace import Trace
 from trioetcd.wire.errors import (
     AuthFailed,
@@ -49,17 +50,17 @@ def starting(monkeypatch) -> Starting:
 
     Each step of the setup also takes some time, so that a crash can follow any of them.
     """
-    found, create, propose = {}, RootSetup.__init__, RootSetup._propose
+    found, create, propose = {}, RunningNode.__init__, RootSetup._propose
 
     async def propose_slowly(*arguments) -> None:
         await propose(*arguments)
         await trio.sleep(0.001)
 
-    def record(setup: RootSetup, parts: Components) -> None:
+    def record(node: RunningNode, parts: Components, *arguments) -> None:
         found[parts.settings.name] = parts
-        create(setup, parts)
+        create(node, parts, *arguments)
 
-    monkeypatch.setattr(RootSetup, "__init__", record)
+    monkeypatch.setattr(RunningNode, "__init__", record)
     monkeypatch.setattr(RootSetup, "_propose", propose_slowly)
     return found
 

@@ -29,7 +29,7 @@ from trioetcd.server.api.pipeline import reads
 from trioetcd.server.api.pipeline.leases_router import LeasesRouter
 from trioetcd.server.api.services.watch import StreamSink
 from trioetcd.server.healing.identity import IdentityFile
-from trioetcd.server.node.components import Seams
+from trioetcd.server.node.seams import Seams
 from trioetcd.testing.disk import _File
 from trioetcd.testing.trace import Trace
 

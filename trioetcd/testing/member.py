@@ -14,9 +14,9 @@ from trioetcd.actors.backend.engine import Engine
 from trioetcd.actors.kernel import Executor, InlineExecutor, TimedExecutor
 from trioetcd.server.config.node_settings import NodeSettings
 from trioetcd.server.errors import StartError
-from trioetcd.server.node.components import Seams
 from trioetcd.server.node.ports import Answers, PeerTLS, make_port
 from trioetcd.server.node.running_node import RunningNode
+from trioetcd.server.node.seams import Seams
 from trioetcd.server.startup.start import may_start_again, start_node
 from trioetcd.server.storage.data_directory import Databases
 from trioetcd.testing.disk import SimulatedDisk

@@ -45,7 +45,7 @@ from trioetcd.cli.util.archives import PointRequest, keys_at
 from trioetcd.cli.util.main import util
 from trioetcd.client import delete, key, put
 from trioetcd.errors import EtcdError
-from trioetcd.server.node.components import Seams
+from trioetcd.server.node.seams import Seams
 from trioetcd.server.offline.restore import RestoreTask, restore
 from trioetcd.testing.machine import Mount
 from trioetcd.testing.trace import TraceLog

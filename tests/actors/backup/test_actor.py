@@ -458,7 +458,7 @@ def test_directories_that_are_local_to_each_member_hold_restorable_archives(worl
 @pytest.mark.slow
 def test_a_time_restores_changes_that_have_no_revision(world):
     async def play(world):
-        unix_seconds = (await world.cluster.leader()).node.parts.unix_seconds
+        unix_seconds = (await world.cluster.leader()).node.parts.seams.unix_seconds
         async with world.client() as client:
             for name in ("a", "b", "c"):
                 await client.auth.add_user(name, "password")
@@ -480,7 +480,7 @@ def test_a_clock_that_is_a_day_ahead_for_three_seconds_harms_neither_times_nor_f
         for jump in (0, 0, 86400, 0, 0):
             monkeypatch.setattr(simulated_member, "EPOCH_SECONDS", EPOCH_SECONDS + jump)
             revision = await world.write(4, pause=0.5)
-            unix_seconds = (await world.cluster.leader()).node.parts.unix_seconds
+            unix_seconds = (await world.cluster.leader()).node.parts.seams.unix_seconds
             revisions[unix_seconds() - jump - 0.5] = revision
 
     revisions = {}

@@ -12,7 +12,7 @@ import trio
 from tests.actors.backup.world import World, true_time
 from tests.cli.ctl.terminal import open_terminal
 from trioetcd.cli.moments import format_time
-from trioetcd.server.node.components import Seams
+from trioetcd.server.node.seams import Seams
 
 MONTH = 30 * 86400
 

@@ -56,7 +56,7 @@ def test_more_than_one_sector_is_never_overwritten_in_place():
 def test_a_healing_waits_until_a_quorum_has_recorded_it(role, monkeypatch):
     async def play(cluster: Cluster) -> None:
         leader, (wiped, follower) = await cluster.leader(), await followers(cluster)
-        broken = [(leader if role == "leader" else follower).node.parts.disk]
+        broken = [(leader if role == "leader" else follower).node.parts.seams.disk]
 
         def store(disk, path, encoded):
             if disk in broken:

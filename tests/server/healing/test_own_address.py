@@ -52,4 +52,4 @@ def test_the_latest_former_urls_are_kept():
 
 
 def test_a_member_that_is_not_listed_yet_goes_by_its_initial_urls():
-    assert OwnAddress(Identity(1, 1), Membership(None, 1), (DEFAULT,), (NEW,)).listed == (NEW,)
+    assert OwnAddress(Identity(1, 1), Membership(None, 1), (DEFAULT,), (NEW,)).listed() == (NEW,)

@@ -41,7 +41,7 @@ async def nodes():
 def introduction(sender: RunningNode, to: RunningNode, **changes: object) -> Introduction:
     """Return what `sender` sends with a new stream, with some fields of its standing changed."""
     standing = sender.parts.self_report.standing()._replace(**changes)
-    ids = sender.parts.cluster_id, sender.parts.core.id, to.parts.core.id
+    ids = sender.parts.storage.cluster_id, sender.parts.core.id, to.parts.core.id
     return Introduction(*ids, standing=standing.encode())
 
 
@@ -76,9 +76,9 @@ async def test_only_the_leader_heals_and_only_the_process_at_the_peer_url(nodes,
     for token in (0, 7):
         request = b"%x %x" % (healthy.parts.core.id, token)
         with pytest.raises(NotLeader):
-            await follower.parts.healing_source.heal(request)
+            await follower.services.healing_source.heal(request)
         with pytest.raises(Refused, match="another process runs under this member's name"):
-            await leader.parts.healing_source.heal(request)
+            await leader.services.healing_source.heal(request)
     assert leader.parts.self_report.standing().healed_at == {}
 
 
@@ -172,7 +172,7 @@ async def test_a_leader_heals_no_member_whose_entries_it_lacks(nodes, autojump_c
     ):
         monkeypatch.setattr(member.self_report, "standing", lambda standing=standing: standing)
         with pytest.raises(Refused, match=why):
-            await leader.healing_source.heal(b"%x 7" % member.core.id)
+            await nodes[0].services.healing_source.heal(b"%x 7" % member.core.id)
     assert leader.self_report.standing().healed_at == {}
 
 

@@ -93,7 +93,7 @@ def change_value(parts) -> None:
 CAUSES = {
     "value": ("keys", change_value),
     "revision": ("keys", lambda parts: parts.store.apply_plain_put(b"extra", b"", 0)),
-    "lease": ("leases", lambda parts: parts.lease_table.grant(5, 1000)),
+    "lease": ("leases", lambda parts: parts.state.leases.grant(5, 1000)),
     "role": ("users", lambda parts: parts.auth.add_role("extra")),
 }
 

@@ -140,8 +140,8 @@ async def test_a_member_with_a_corrupt_alarm_is_the_last_source_of_a_database(au
         )
         await source.parts.proposals.propose("alarm", alarm.SerializeToString())
         with pytest.raises(Refused, match="may have better data"):
-            await source.parts.repair_source.send_database(b"%x 0" % first.member_id)
-        assert await source.parts.repair_source.send_database(b"%x 0" % second.member_id) == b""
+            await source.services.repair_source.send_database(b"%x 0" % first.member_id)
+        assert await source.services.repair_source.send_database(b"%x 0" % second.member_id) == b""
 
 
 @pytest.mark.parametrize(("committed", "stable"), [(5, 7), (7, 5)])

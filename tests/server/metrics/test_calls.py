@@ -30,7 +30,7 @@ async def served(**settings: bool) -> AsyncIterator[tuple[RunningNode, Channel]]
     network = MemoryNetwork("test")
     async with open_node(NodeSettings(**settings)) as node, trio.open_nursery() as nursery:
         listeners = await network.host("server").listen(ADDRESS)
-        clock = node.parts.unix_seconds
+        clock = node.parts.seams.unix_seconds
         answers = Answers(node.registry, node.web.handle, Limits(), KeepAlive(), clock, drain=0.0)
         await nursery.start(make_port(listeners, answers, None, NullLog()).run)
         async with open_channel(network.host("client"), ADDRESS, random.Random(1)) as channel:

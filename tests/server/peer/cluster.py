@@ -12,9 +12,9 @@ from tests.wire.ports import LinesLog
 from trioetcd.actors.backend.engine import MemoryEngine
 from trioetcd.actors.kernel import InlineExecutor
 from trioetcd.server.config.node_settings import NodeSettings
-from trioetcd.server.node.components import Seams
 from trioetcd.server.node.ports import PeerTLS
 from trioetcd.server.node.running_node import RunningNode
+from trioetcd.server.node.seams import Seams
 from trioetcd.server.startup.start import start_node
 from trioetcd.server.storage.data_directory import Databases
 from trioetcd.testing.disk import SimulatedDisk

@@ -67,7 +67,7 @@ def test_a_member_returns_while_all_lookups_are_slow(is_wiped: bool):
         assert await ctl(cluster, stopped, "put", "key", "value") == "OK\n"
         parts, host = leader.node.parts, cluster.network.host("user")
         reports = await DirectCalls(host, None, cluster.rng, 3).ask_reports(
-            parts.membership.all, parts.cluster_id
+            parts.membership.all, parts.storage.cluster_id
         )
         assert [report.error for report in reports.values()] == ["", "", ""]
 

@@ -103,7 +103,7 @@ async def test_a_deposed_leader_expires_no_leases_through_its_successor(autojump
         with pytest.raises(LeaderChanged):
             await old.node.parts.proposals.propose_as_leader("lease_revoke", revoke, term)
         await trio.sleep(5)
-        assert other.node.parts.lease_table.exists(9)
+        assert other.node.parts.state.leases.exists(9)
 
 
 @pytest.mark.slow

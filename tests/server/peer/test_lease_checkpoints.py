@@ -4,7 +4,7 @@ import pytest
 import trio
 
 from tests.server.peer.cluster import Cluster, Member, three_members
-from trioetcd.server.node.components import CHECKPOINT_SECONDS
+from trioetcd.server.node.tree import CHECKPOINT_SECONDS
 from trioetcd.wire.pb import etcdserverpb
 
 TTL = 700

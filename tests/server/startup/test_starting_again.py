@@ -23,12 +23,12 @@ async def test_an_embedded_copy_decides_again(autojump_clock, monkeypatch, caplo
     async def stop_as_copy(host):
         parts = app.nodes[host].parts
         await app.stop(host)
-        path = parts.log_writer.directory.removesuffix("wal") + "log-end"
+        path = parts.storage.log_writer.directory.removesuffix("wal") + "log-end"
         write_end(
-            parts.disk,
+            parts.seams.disk,
             path,
-            parts.log_writer.metadata,
-            parts.log_writer.end._replace(offset=1 << 20),
+            parts.storage.log_writer.metadata,
+            parts.storage.log_writer.end._replace(offset=1 << 20),
         )
 
     async with application() as app:

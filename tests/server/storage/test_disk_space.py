@@ -123,7 +123,9 @@ async def test_a_rebuild_without_room_stops_early_and_leaves_no_file(tmp_path):
         parts, snap = node.parts, tmp_path / "member" / "snap"
         await parts.backend.flush()
         names, log = sorted(os.listdir(snap)), parts.core.log
-        rebuilder = Rebuilder(disk, parts.log_writer.directory, node.cluster_id, parts.settings)
+        rebuilder = Rebuilder(
+            disk, parts.storage.log_writer.directory, node.cluster_id, parts.settings
+        )
         for fills_midway in (False, True):
             disk.others = 0
             steps = rebuilder.rebuild(parts.rows.engine, log.applied, log.term(log.applied))

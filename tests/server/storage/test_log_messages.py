@@ -29,7 +29,11 @@ async def compact(node: RunningNode, revision: int) -> None:
 async def test_a_slow_disk_is_named(mock_clock):
     log = LinesLog()
     async with open_node(NodeSettings(), log=log) as node:
-        sync, writer, seconds = node.parts.log_writer.sync, node.parts.log_writer, 0.9
+        sync, writer, seconds = (
+            node.parts.storage.log_writer.sync,
+            node.parts.storage.log_writer,
+            0.9,
+        )
 
         def take_long() -> None:
             mock_clock.jump(seconds)
@@ -47,7 +51,7 @@ async def test_a_slow_disk_is_named(mock_clock):
 async def test_a_slow_disk_that_the_executor_writes_to_is_named_too(mock_clock):
     log = LinesLog()
     async with open_node(NodeSettings(), log=log) as node:
-        writer, sync = node.parts.log_writer, node.parts.log_writer.sync
+        writer, sync = node.parts.storage.log_writer, node.parts.storage.log_writer.sync
         writer.sync = lambda: (mock_clock.jump(2.0), sync())
         for _ in range(2):  # after a slow write the next goes to the executor
             await Caller(node).put(b"a")
@@ -58,11 +62,11 @@ async def test_a_slow_disk_that_the_executor_writes_to_is_named_too(mock_clock):
 async def test_a_new_segment_is_named(autojump_clock):
     log = LinesLog()
     async with open_node(NodeSettings(), log=log) as node:
-        node.parts.log_writer._segment_bytes = 1000
+        node.parts.storage.log_writer._segment_bytes = 1000
         await Caller(node).put(b"a", b"x" * 1000)
         await trio.sleep(1)
         [fields] = said(log, "created a new WAL segment")
-        assert fields == {"path": node.parts.log_writer.path}
+        assert fields == {"path": node.parts.storage.log_writer.path}
 
 
 async def test_a_compaction_is_logged_when_its_rows_are_gone(autojump_clock):

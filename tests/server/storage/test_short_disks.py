@@ -69,11 +69,11 @@ async def test_one_member_steps_aside_and_the_others_take_writes(place, free, au
         others = await with_limits(cluster)
         short = others.pop(place)
         await set_free([short], free)
-        written = node_of(short).parts.log_writer.written_bytes
+        written = node_of(short).parts.storage.log_writer.written_bytes
         for one in others:
             await put(one, bytes(MIB))
             assert not has_alarm(one)
-        assert node_of(short).parts.log_writer.written_bytes == written
+        assert node_of(short).parts.storage.log_writer.written_bytes == written
         assert not short.is_leader
         assert [await status_of(short, path) for path in ("/livez", "/readyz")] == [200, 503]
         with pytest.raises(EtcdError, match="the disk of this member is nearly full"):
@@ -185,7 +185,7 @@ async def test_a_short_disk_loses_its_obsolete_segments_and_each_is_logged(autoj
         leader, roomy, short = await with_limits(cluster)
         for one in (roomy, short):
             parts = node_of(one).parts
-            parts.log_writer._segment_bytes = 1000
+            parts.storage.log_writer._segment_bytes = 1000
             parts.snapshotter.retention = Retention()  # without a data directory, one segment stays
         for _ in range(3):
             await put(leader, bytes(1000))

@@ -112,7 +112,7 @@ class Auditor:
 
 def _state_of(parts: Components) -> dict[str, object]:
     """The replicated state apart from the keys, which the observer compares."""
-    leases = parts.lease_table
+    leases = parts.state.leases
     return {
         "revision": parts.store.revision,
         "compacted revision": parts.store.compact_revision,

@@ -56,10 +56,10 @@ async def flip_while_down(member: FaultyMember, bucket: str = KEY) -> None:
 async def release_first_segment(cluster: Cluster, member: FaultyMember) -> None:
     """Let a member's log begin too late for a rebuild, as after `--max-wals` segments."""
     parts = member.node.parts
-    parts.log_writer.cut()
+    parts.storage.log_writer.cut()
     parts.snapshotter.frees_log = True
     async with library(cluster, member) as client:
-        while parts.log_writer.segments[0].sequence == 0:
+        while parts.storage.log_writer.segments[0].sequence == 0:
             await client.put("filler", "1")
     await trio.sleep(1.5)
 

@@ -104,7 +104,7 @@ async def wipe_untimely(fault: Fault) -> None:
 async def roll_back(fault: Fault) -> None:
     """Put back an earlier copy of a member's log and database, once the member can notice that."""
     async with _losing_data(fault, fault.cluster.voters) as member:
-        copy, end = Image.of(member), member.node.parts.log_writer.end
+        copy, end = Image.of(member), member.node.parts.storage.log_writer.end
         await write_through(fault.cluster, [member], 2, STEP_SECONDS)
         await until(lambda: recorded_log_end(member) > end, STEP_SECONDS)
         if recorded_log_end(member) > end:

@@ -470,8 +470,7 @@ async def copies_behind_a_learner(operator, site):
 @state(1, log=("to recover without one",))
 async def copy_cannot_save_its_data(operator, site):
     scene = await one_is_an_earlier_copy(operator, site)
-    requester = scene.this.member.node.parts.healer.requester
-    requester.given_up = replace(requester.given_up, lack_of_room=lambda *_: "no space")
+    scene.this.member.node.parts.given_up.lack_of_room = lambda *_: "no space"
     scene.theirs.machines[-1].start()
     return scene
 

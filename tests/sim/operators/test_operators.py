@@ -268,7 +268,7 @@ def test_the_writes_of_an_outgrown_copy_can_be_restored(obstacle: str):
         [saved] = [
             data for path, data in Image.of(first.member).files.items() if "given-up" in path
         ]
-        assert first.member.node.parts.healer.requester.given_up.count() == 1
+        assert first.member.node.parts.given_up.count() == 1
         alone.machines = [operator.new_machine()]
         list_each_other(alone.machines)
         await restore_member(alone.machines[0].member, saved)

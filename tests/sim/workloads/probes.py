@@ -91,7 +91,7 @@ class Prober:
         """Revoke a lease, and then ask for it at the members that still have it."""
         if held := await self._leases.revoke_one(client):
             for member in self._cluster.serving:
-                if member.node.parts.lease_table.exists(held.lease):
+                if member.node.parts.state.leases.exists(held.lease):
                     self._start(member, partial(Client.expect_gone, held=held))
 
     async def _watch(self, client: Client) -> None:

@@ -18,7 +18,7 @@ if TYPE_CHECKING:
 _PREFIX = "given-up-"
 
 
-@dataclass(frozen=True)
+@dataclass(eq=False)
 class GivenUpData:
     backend: BackendActor
     disk: Disk

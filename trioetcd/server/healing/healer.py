@@ -64,7 +64,7 @@ class Healer:
         self._links = links
         self._arbiter = arbiter
         self._clients = clients
-        self.requester = requester
+        self._requester = requester
         self._applied = applied
         self._log = log
         self._is_enabled = is_enabled
@@ -72,6 +72,11 @@ class Healer:
         self.healings = 0  # finished ones
         if core.abstainer is not None:
             self._refuse_clients(core.abstainer.reason)
+
+    @property
+    def has_unused_copy(self) -> bool:
+        """Whether the member has started as a copy (see `Storage`), and is not healed yet."""
+        return self._requester.has_unused_copy
 
     async def run(self, *, task_status: trio.TaskStatus[None] = trio.TASK_STATUS_IGNORED) -> None:
         """Raises CannotHeal."""
@@ -86,7 +91,7 @@ class Healer:
             await self._arbiter.note_new_log()
             self._refuse_clients("")
             self.healings += 1
-            self.requester.note_healed()
+            self._requester.note_healed()
             self._log.warning("healed the log", took=f"{trio.current_time() - began:.3f}s")
 
     def _refuse_clients(self, reason: str, waiting: str = "a leader") -> None:
@@ -107,7 +112,7 @@ class Healer:
         attempts, warned, warned_at = _attempts(), "", -math.inf
         while self._core.abstainer is abstainer:
             phase, pause = next(attempts)
-            waiting = await self.requester.attempt(abstainer, phase)
+            waiting = await self._requester.attempt(abstainer, phase)
             if waiting and self._core.abstainer is abstainer:
                 self._refuse_clients(reason, waiting)
                 is_due = waiting != warned or trio.current_time() > warned_at + WARN_SECONDS

@@ -40,7 +40,6 @@ class OwnAddress:
         listing = self._membership.members.get(self._identity.member_id)
         return () if listing is None else listing.peer_urls
 
-    @property
     def listed(self) -> tuple[str, ...]:
         """A new member goes by its settings until it has applied its own addition."""
         return self._in_member_list or self._initial

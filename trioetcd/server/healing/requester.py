@@ -63,7 +63,7 @@ class HealingRequester:
 
         With `has_unused_copy`, the member has started as a copy (see `Storage`), and abstains.
         """
-        self.given_up = given_up
+        self._given_up = given_up
         self.has_unused_copy = has_unused_copy
         self._own_id = own_id
         self._links = links
@@ -116,7 +116,7 @@ class HealingRequester:
         has_diverged = self._arbiter.is_outgrown or is_later_state(self._report.facts(), theirs)
         if has_diverged:
             try:
-                await self.given_up.save()
+                await self._given_up.save()
             except (EtcdError, OSError) as error:
                 return (
                     f"a snapshot of its own data to be saved ({error}); to recover without one, "

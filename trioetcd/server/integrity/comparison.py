@@ -5,22 +5,25 @@ checks in `corruption.py`, which read all keys and raise an alarm, are optional.
 etcd have no fingerprints, and are not compared.
 """
 
+from collections.abc import Callable
 from contextlib import suppress
-from typing import TYPE_CHECKING
 
 import trio
 
+from trioetcd.actors.cluster.membership import Membership
 from trioetcd.actors.kernel import ActorStopped
+from trioetcd.actors.raft.core.raft import Raft
+from trioetcd.server.api.pipeline.admission import Gate
+from trioetcd.server.api.pipeline.reads import Reads
 from trioetcd.server.integrity.differences import KEYS, PARTS, Differences, Fingerprint, compare
 from trioetcd.server.integrity.fingerprints import APPLY_SECONDS, CHECKSUM_SECONDS, Fingerprints
 from trioetcd.server.integrity.majority import Poll, Tally
 from trioetcd.server.integrity.outvoted import REMEDY, OutvotedMark
+from trioetcd.server.peer.links import Links
 from trioetcd.server.peer.protocol import FINGERPRINT, OUTVOTED
 from trioetcd.wire.errors import EtcdError, Refused, Status, Stopped
 from trioetcd.wire.support.fan_out import ask_all
-
-if TYPE_CHECKING:
-    from trioetcd.server.node.components import Components
+from trioetcd.wire.support.log import Log
 
 PAUSE_SECONDS = 10.0  # between comparisons
 SHORT_PAUSE_SECONDS = 2.0  # after an election, and after a comparison that has left a doubt
@@ -29,13 +32,35 @@ REMINDER_SECONDS = 300.0  # between log lines about the same differences
 
 
 class Comparison:
-    def __init__(self, parts: Components) -> None:
-        self.fingerprints = Fingerprints(parts)
+    def __init__(
+        self,
+        fingerprints: Fingerprints,
+        mark: OutvotedMark,
+        core: Raft,
+        membership: Membership,
+        links: Links,
+        reads: Reads,
+        gate: Gate,
+        log: Log,
+        *,
+        request_timeout: float,
+        renew_backup: Callable[[], None] | None,
+    ) -> None:
+        """`renew_backup` has the continuous backup, if there is one, archive a new snapshot."""
+        self.fingerprints = fingerprints
+        self.mark = mark
+        self._core = core
+        self._membership = membership
+        self._links = links
+        self._reads = reads
+        self._gate = gate
+        self._log = log
+        self._request_timeout = request_timeout
+        self._renew_backup = renew_backup
+        self._own = core.id
         self.differences = Differences()  # empty unless this member leads
         self.outvoted: set[int] = set()  # as of this leader's last comparison
-        self.mark = OutvotedMark(parts)
         self.completed = 0  # comparisons of this member's keys with a peer's
-        self._parts = parts
         self._remind_at = 0.0
 
     async def run(self, term: int) -> None:
@@ -45,33 +70,31 @@ class Comparison:
                 await trio.sleep(pause)
                 known, peers = set(self.differences.confirmed), self._peers()
                 pause = PAUSE_SECONDS if peers else ALONE_SECONDS
-                is_needed = peers or self._parts.gate.is_outvoted  # a sole voter is a majority
+                is_needed = peers or self._gate.is_outvoted  # a sole voter is a majority
                 with suppress(EtcdError, ActorStopped):  # this member is damaged, busy or stopping
                     if is_needed and not await self._compare_with(peers, tally):
                         pause = SHORT_PAUSE_SECONDS
-                self.differences.keep_only(self._parts.membership.members)
+                self.differences.keep_only(self._membership.members)
                 self._report(known)
         finally:
             self.differences, self.outvoted = Differences(), set()  # the next leader finds them
 
     def _peers(self) -> list[int]:
-        parts = self._parts
-        others = parts.membership.members.keys() - {parts.member_id, *parts.links.etcd_members}
+        others = self._membership.members.keys() - {self._own, *self._links.etcd_members}
         return sorted(others)
 
     async def _compare_with(self, peers: list[int], tally: Tally) -> bool:
         """Return whether the result is clear for all members that have responded."""
-        parts = self._parts
         before, answers = await self._collect(peers)
         if ahead := [peer for peer, one in answers.items() if one.applied > before.applied]:
             try:  # a peer may apply an entry before the leader does
-                await parts.reads.current()
-                await parts.reads.leader_applied()
+                await self._reads.current()
+                await self._reads.leader_applied()
             except EtcdError:  # those peers may have a newer leader
                 answers = {peer: one for peer, one in answers.items() if peer not in ahead}
         after, is_clear, same_keys = await self.fingerprints.take(), True, {}
         for peer, answer in answers.items():
-            same = compare(before, answer, after, parts.core.log.term(answer.applied) or 0)
+            same = compare(before, answer, after, self._core.log.term(answer.applied) or 0)
             self.differences.note(peer, same)
             if KEYS in same:
                 same_keys[peer] = same[KEYS]
@@ -79,8 +102,8 @@ class Comparison:
                 same.get(part) or (peer, part) in self.differences.confirmed for part in PARTS
             )
         self.completed += len(same_keys)
-        voters = {voter.id for voter in parts.membership.voters}
-        poll = Poll(voters, parts.member_id, before.keys, answers, same_keys)
+        voters = {voter.id for voter in self._membership.voters}
+        poll = Poll(voters, self._own, before.keys, answers, same_keys)
         await self._judge(poll, before, tally)
         return is_clear and not tally.has_doubt
 
@@ -102,30 +125,30 @@ class Comparison:
 
     async def _ask(self, peers: list[int], state: Fingerprint) -> dict[int, Fingerprint]:
         """Return the fingerprints of the peers that respond, with their keys at this state."""
-        seconds = APPLY_SECONDS + CHECKSUM_SECONDS + self._parts.proposals.timeout
+        seconds = APPLY_SECONDS + CHECKSUM_SECONDS + self._request_timeout
 
         async def ask(peer: int) -> Fingerprint:
-            call = self._parts.links.call_connected
+            call = self._links.call_connected
             return Fingerprint.decode(await call(peer, FINGERPRINT, _question(state), seconds))
 
         return await ask_all(peers, ask, ignoring=(EtcdError,))
 
     async def _judge(self, poll: Poll, own: Fingerprint, tally: Tally) -> None:
         """Tell members, including this one, that they are outvoted, or that this has ended."""
-        parts, question = self._parts, poll.second_question
+        question = poll.second_question
         findings = poll.findings(await self._ask(poll.opponents, question) if question else {})
-        states = {parts.member_id: own, **poll.answers}
+        states = {self._own: own, **poll.answers}
         self.outvoted = {member for member, state in states.items() if state.is_outvoted}
         changes = tally.note(findings, self.outvoted)
-        if parts.backup and findings.get(parts.member_id) and not all(findings.values()):
-            parts.backup.renew_snapshot()  # the member that differs may have led before
+        if self._renew_backup and findings.get(self._own) and not all(findings.values()):
+            self._renew_backup()  # the member that differs may have led before
 
         async def tell(member: int) -> None:
-            if member == parts.member_id:
+            if member == self._own:
                 await self.mark.set(changes[member])
             else:
                 request = bytes([changes[member]]) + _question(own)
-                await parts.links.call_connected(member, OUTVOTED, request, parts.proposals.timeout)
+                await self._links.call_connected(member, OUTVOTED, request, self._request_timeout)
 
         await ask_all(changes, tell, ignoring=(EtcdError, ActorStopped))  # repeated after each poll
 
@@ -144,7 +167,7 @@ class Comparison:
         return b""
 
     def _report(self, known: set[tuple[int, str]]) -> None:
-        found, log = self.differences.confirmed, self._parts.log
+        found, log = self.differences.confirmed, self._log
         if found and (found != known or trio.current_time() >= self._remind_at):
             self._remind_at = trio.current_time() + REMINDER_SECONDS
             log.error(

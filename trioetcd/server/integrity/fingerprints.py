@@ -1,31 +1,49 @@
 """Takes this member's fingerprints, by which the leader compares the members' data."""
 
 from contextlib import AbstractContextManager
-from typing import TYPE_CHECKING
 
 import trio
 
+from trioetcd.actors.apply.actor import MvccActor
 from trioetcd.actors.auth.store import AuthStore
+from trioetcd.actors.backend.actor import BackendActor
 from trioetcd.actors.backend.errors import DatabaseDamaged
 from trioetcd.actors.kernel import ActorStopped
 from trioetcd.actors.mvcc.history_checksum import HistoryChecksum
 from trioetcd.actors.mvcc.rows import NEVER_COMPACTED, parse_row_key
+from trioetcd.actors.raft.core.raft import Raft
+from trioetcd.server.api.pipeline.admission import Gate
+from trioetcd.server.api.pipeline.clients import Client
 from trioetcd.server.api.pipeline.sliced_work import in_turns
 from trioetcd.server.integrity.differences import Fingerprint
+from trioetcd.server.storage.state import ReplicatedState
 from trioetcd.wire.errors import MemberDamaged, RequestTimeout, Stopped
 from trioetcd.wire.support.crc import crc32c
-
-if TYPE_CHECKING:
-    from trioetcd.server.node.components import Components
 
 APPLY_SECONDS = 5.0  # for a member to reach the leader's entry
 CHECKSUM_SECONDS = 20.0  # for it to finish and commit the leader's compaction
 
 
 class Fingerprints:
-    def __init__(self, parts: Components) -> None:
-        self._parts = parts
-        self._history = HistoryChecksum(parts.store)
+    def __init__(
+        self,
+        state: ReplicatedState,
+        core: Raft,
+        mvcc: MvccActor,
+        backend: BackendActor,
+        gate: Gate,
+        client: Client,
+    ) -> None:
+        """The rows are read in the turns of `client`."""
+        self._state = state
+        self._core = core
+        self._mvcc = mvcc
+        self._backend = backend
+        self._gate = gate
+        self._client = client
+        self._rows = state.rows
+        self._store = state.store
+        self._history = HistoryChecksum(state.store)
         self._users: dict[tuple[int, int], int] = {}  # by the counts of reloads and of changes
         self._answered: tuple[bytes, int] | None = None  # a request, and the count of reloads then
 
@@ -35,7 +53,7 @@ class Fingerprints:
         try:
             with self.limiting_compaction(leader):
                 own = await self.take(leader.applied)
-                self._answered = request, self._parts.rows.reloads
+                self._answered = request, self._rows.reloads
                 if own.applied >= leader.applied:
                     own = own._replace(keys=await self.checksum_of_keys(leader))
                 return own.encode()
@@ -44,7 +62,7 @@ class Fingerprints:
 
     def has_answered(self, request: bytes) -> bool:
         """Whether this was the last request, and the database has not been replaced since."""
-        return self._answered == (request, self._parts.rows.reloads)
+        return self._answered == (request, self._rows.reloads)
 
     async def take(self, index: int = 0) -> Fingerprint:
         """Return the fingerprint without `keys`, after a limited wait for the entry at `index`.
@@ -53,28 +71,27 @@ class Fingerprints:
             RequestTimeout: a long entry is still half applied.
             MemberDamaged: it knows that its data have to be replaced.
         """
-        parts = self._parts
-        rows, store, leases, auth = parts.rows, parts.store, parts.lease_table, parts.auth
+        rows, store, leases, auth = self._rows, self._store, self._state.leases, self._state.auth
         with trio.move_on_after(APPLY_SECONDS):
             while rows.applied_index < index or not rows.is_whole:
-                await parts.mvcc.wait_applied(max(index, rows.applied_index + 1))
+                await self._mvcc.wait_applied(max(index, rows.applied_index + 1))
         if not rows.is_whole:
             raise RequestTimeout
-        if parts.gate.damage or parts.mvcc.is_installing:
+        if self._gate.damage or self._mvcc.is_installing:
             raise MemberDamaged
         user_changes = 2 * auth.revision + auth.enabled  # enabling does not raise the revision
         if (state := (rows.reloads, user_changes)) not in self._users:
             self._users = {state: _checksum_of_users(auth)}
         return Fingerprint(
             applied=rows.applied_index,
-            term=parts.core.log.term(rows.applied_index) or 0,
+            term=self._core.log.term(rows.applied_index) or 0,
             revision=store.revision,
             compacted=max(store.compact_revision, 0),
             leases=leases.id_sum % (1 << 64),
             lease_changes=leases.granted_total + leases.revoked_total,
             users=self._users[state],
             user_changes=user_changes % (1 << 64),
-            is_outvoted=parts.gate.is_outvoted,
+            is_outvoted=self._gate.is_outvoted,
         )
 
     def limiting_compaction(self, leader: Fingerprint) -> AbstractContextManager[None]:
@@ -82,34 +99,33 @@ class Fingerprints:
 
         A busy member merges compactions, so members might otherwise never have the same rows.
         """
-        return self._parts.store.compaction_limits.pinned(leader.compacted or NEVER_COMPACTED)
+        return self._store.compaction_limits.pinned(leader.compacted or NEVER_COMPACTED)
 
     async def checksum_of_keys(self, leader: Fingerprint) -> int | None:
         """Return `Fingerprint.keys`.  Call it within `limiting_compaction`, after `take`."""
-        parts = self._parts
-        store, backend, reloads = parts.store, parts.backend, parts.rows.reloads
+        store, backend, reloads = self._store, self._backend, self._rows.reloads
         can_reach = store.begun_compaction <= leader.compacted <= max(store.compact_revision, 0)
         if not (can_reach and 0 < leader.revision <= store.revision) or backend.is_defragmenting:
             return None
         with trio.move_on_after(CHECKSUM_SECONDS):
             if max(store.finished_compaction, 0) < leader.compacted:
-                await parts.mvcc.wait_compacted(leader.compacted)
-            if parts.rows.pending_bytes:
+                await self._mvcc.wait_compacted(leader.compacted)
+            if self._rows.pending_bytes:
                 await backend.flush_unless_stalled()
             if not self._is_committed(leader.revision):
                 return None
             try:
-                checksum = await in_turns(self._history.at(leader.revision), parts.clients.own)
+                checksum = await in_turns(self._history.at(leader.revision), self._client)
             except DatabaseDamaged:
                 backend.suspect()
                 return None
-            if reloads == parts.rows.reloads:  # else a snapshot has replaced the rows
+            if reloads == self._rows.reloads:  # else a snapshot has replaced the rows
                 return checksum
         return None
 
     def _is_committed(self, revision: int) -> bool:
         """A flush commits nothing during a long entry, on a full disk, or after damage."""
-        rows = self._parts.rows
+        rows = self._rows
         first = rows.first_uncommitted_row
         return not rows.has_uncommitted_removals and (
             first is None or parse_row_key(first)[0] > revision

@@ -15,21 +15,26 @@ that the majority lacks, so only an operator may delete them.
 The mark is part of the member's `Evidence`, so it outlasts restarts.
 """
 
+import random
+from collections.abc import Callable
 from contextlib import suppress
-from dataclasses import replace
-from typing import TYPE_CHECKING
+from dataclasses import dataclass, replace
 
 import trio
 
-from trioetcd.actors.backend.actor import Verify
+from trioetcd.actors.backend.actor import BackendActor, Verify
+from trioetcd.actors.cluster.membership import Membership
 from trioetcd.actors.kernel import ActorStopped
+from trioetcd.actors.raft.actor import Duty, RaftActor
+from trioetcd.server.api.pipeline.admission import Gate
 from trioetcd.server.api.services.maintenance import transfer_leadership
+from trioetcd.server.healing.client_refusal import ClientRefusal
+from trioetcd.server.healing.given_up import GivenUpData
+from trioetcd.server.healing.identity import IdentityFile
+from trioetcd.server.peer.links import Links
 from trioetcd.wire.errors import EtcdError
+from trioetcd.wire.support.log import Log
 from trioetcd.wire.support.tasks import background_tasks
-
-if TYPE_CHECKING:
-    from trioetcd.actors.raft.actor import Duty
-    from trioetcd.server.node.components import Components
 
 REMEDY = (
     "each member may have acknowledged writes that the others lack, so stop the writers and save a "
@@ -40,15 +45,32 @@ SAVE_PAUSE_SECONDS = 5.0  # after a failed attempt to save the database
 
 
 class OutvotedMark:
-    def __init__(self, parts: Components) -> None:
-        self._parts = parts
-        self._gate = parts.gate
+    """Records that this member is outvoted, and saves its database before that is replaced."""
+
+    def __init__(
+        self,
+        gate: Gate,
+        client_refusal: ClientRefusal,
+        identity_file: IdentityFile,
+        backend: BackendActor,
+        given_up: GivenUpData,
+        log: Log,
+        *,
+        give_up_proposals: Callable[[], None],
+    ) -> None:
+        self._gate = gate
+        self._client_refusal = client_refusal
+        self._identity_file = identity_file
+        self._backend = backend
+        self._given_up = given_up
+        self._log = log
+        self._give_up_proposals = give_up_proposals
         self._changes = 0  # of the mark, in this process
         self._saved_after: int | None = None  # the changes before the database was last saved
         self._snapshot_offered = trio.Event()
         self.cannot_save = False  # so that it stays behind the leader
         if self._gate.is_outvoted:
-            self._log()
+            self._log_mark()
 
     def refuses_snapshot(self) -> bool:
         """Whether a leader's snapshot has to wait for `save_on_demand`, which this starts."""
@@ -57,8 +79,8 @@ class OutvotedMark:
         return is_unsaved
 
     def _is_unsaved(self) -> bool:
-        parts = self._parts
-        has_keys = parts.rows.applied_index > 0 and not parts.backend.damage  # a repair keeps those
+        backend = self._backend
+        has_keys = backend.backend.applied_index > 0 and not backend.damage  # a repair keeps those
         return self._gate.is_outvoted and has_keys and self._saved_after != self._changes
 
     async def save_on_demand(
@@ -73,56 +95,68 @@ class OutvotedMark:
             self._snapshot_offered, self.cannot_save = trio.Event(), False
 
     async def _try_to_save(self) -> None:
-        parts, changes = self._parts, self._changes
+        changes = self._changes
         try:
-            await parts.given_up.save()
+            await self._given_up.save()
         except (EtcdError, OSError) as error:
             if not self.cannot_save:
                 text = "this member cannot catch up, because it cannot save its own data"
-                parts.log.error(text, error=str(error))
+                self._log.error(text, error=str(error))
             self.cannot_save = True
             await trio.sleep(SAVE_PAUSE_SECONDS)
         else:
-            if not parts.backend.damage:  # else nothing may have been written
+            if not self._backend.damage:  # else nothing may have been written
                 self._saved_after = changes
 
     async def set(self, is_outvoted: bool) -> None:
         """Set or clear the mark.  Raises ActorStopped."""
-        parts, identity = self._parts, self._parts.identity_file.identity
+        identity = self._identity_file.identity
         identity.evidence = replace(identity.evidence, is_outvoted=is_outvoted)
         self._changes += 1
-        parts.client_refusal.note_evidence()
-        self._log()
+        self._client_refusal.note_evidence()
+        self._log_mark()
         if is_outvoted:
-            parts.dispatcher.pending.give_up()  # their results would come from this member's keys
-            await parts.backend.inbox.send(Verify())  # if damage is the cause, a repair follows
-        await parts.identity_file.save()
+            self._give_up_proposals()  # their results would come from this member's keys
+            await self._backend.inbox.send(Verify())  # if damage is the cause, a repair follows
+        await self._identity_file.save()
 
-    def _log(self) -> None:
+    def _log_mark(self) -> None:
         if self._gate.is_outvoted:
             text = "this member refuses clients, because its keys differ from the majority's"
-            self._parts.log.error(text, remedy=REMEDY)
+            self._log.error(text, remedy=REMEDY)
         else:
-            self._parts.log.info("this member has the majority's keys again, and serves clients")
+            self._log.info("this member has the majority's keys again, and serves clients")
+
+
+@dataclass(frozen=True)
+class OutvotedHandover:
+    """Keeps an outvoted leader from doing a leader's duties."""
+
+    gate: Gate
+    raft: RaftActor
+    membership: Membership
+    links: Links
+    rng: random.Random
+    log: Log
+    election_timeout: float
+    heartbeat_interval: float
 
     async def lead(self, duties: list[Duty], term: int) -> None:
         """A leader's duty: run all `duties`, or hand over instead while this member is outvoted."""
         while True:
-            is_outvoted = self._gate.is_outvoted
+            is_outvoted = self.gate.is_outvoted
             async with background_tasks() as tasks:
                 for duty in [self._hand_over] if is_outvoted else duties:
                     tasks.start_soon(duty, term)
-                while self._gate.is_outvoted == is_outvoted:
-                    await self._gate.damage_changed.wait()
+                while self.gate.is_outvoted == is_outvoted:
+                    await self.gate.damage_changed.wait()
 
     async def _hand_over(self, term: int) -> None:
         """Successors are tried at random, because any of them may be outvoted or damaged, too."""
-        parts = self._parts
         while True:
-            voters = (one.id for one in parts.membership.voters)
-            reached = [one for one in voters if parts.links.active_since(one) is not None]
+            voters = (one.id for one in self.membership.voters)
+            reached = [one for one in voters if self.links.active_since(one) is not None]
             if reached:
-                limit = trio.move_on_after(parts.settings.election_timeout)
-                with limit, suppress(EtcdError, ActorStopped):
-                    await transfer_leadership(parts.raft, parts.rng.choice(reached), parts.log)
-            await trio.sleep(parts.settings.heartbeat_interval)
+                with trio.move_on_after(self.election_timeout), suppress(EtcdError, ActorStopped):
+                    await transfer_leadership(self.raft, self.rng.choice(reached), self.log)
+            await trio.sleep(self.heartbeat_interval)

@@ -7,18 +7,23 @@ from trioetcd.server.metrics.families import Family, counter, gauge
 
 if TYPE_CHECKING:
     from trioetcd.server.healing.client_refusal import ClientRefusal
+    from trioetcd.server.healing.given_up import GivenUpData
     from trioetcd.server.healing.healer import Healer
     from trioetcd.server.healing.origins import Origins
     from trioetcd.server.healing.refused_peers import RefusedPeers
 
 
 def families(
-    healer: Healer, origins: Origins, clients: ClientRefusal, refused: RefusedPeers
+    healer: Healer,
+    given_up: GivenUpData,
+    origins: Origins,
+    clients: ClientRefusal,
+    refused: RefusedPeers,
 ) -> Iterator[Family]:
     is_abstaining = bool(healer.reason)
     yield gauge("trioetcd_log_incomplete", "Whether the member abstains.", is_abstaining)
     yield counter("trioetcd_log_healings_total", "Incomplete logs replaced.", healer.healings)
-    saved = healer.requester.given_up.count()
+    saved = given_up.count()
     yield gauge("trioetcd_given_up_snapshots", "Saved copies of data that were replaced.", saved)
     origin, own = gauge("trioetcd_origin_info", "The origin of the history, if known."), origins.own
     if own.is_settled and own.first:

@@ -193,7 +193,7 @@ async def accepting(
         access.handle,
         limits,
         KeepAlive(),
-        node.parts.unix_seconds,
+        node.parts.seams.unix_seconds,
         refuse_body=access.refuse_body,
         roster=node.services.roster,
     )

@@ -2,28 +2,23 @@
 
 from collections.abc import AsyncIterator, Awaitable, Callable, Sequence
 from contextlib import AbstractAsyncContextManager, asynccontextmanager
-from dataclasses import dataclass, replace
-from functools import cached_property, partial
+from dataclasses import dataclass
+from functools import partial
 from typing import TYPE_CHECKING, Protocol
 
 import trio
 
 from trioetcd.actors.kernel import ActorState, Child, Restart, Strategy, Supervisor, TreeNode
 from trioetcd.server.api.roster.connections import Door, Roster
-from trioetcd.server.node.components import Components
 from trioetcd.server.node.listening import Bound, bound
-from trioetcd.server.node.services import Services
 from trioetcd.server.peer.dialing.tunnels import TunnelListeners
 from trioetcd.server.peer.protocol import MAX_MESSAGE_BYTES
-from trioetcd.wire.errors import MemberDiffers
 from trioetcd.wire.grpc.server.connection import serve_connection
 from trioetcd.wire.grpc.server.idle_connection import PrefaceCache
 from trioetcd.wire.grpc.server.service import Registry
 from trioetcd.wire.http import (
     BodyRefusal,
     HTTPHandler,
-    HTTPRequest,
-    HTTPResponse,
     dated,
     dated_refusal,
     not_found,
@@ -39,7 +34,6 @@ from trioetcd.wire.support.tasks import background_tasks
 from trioetcd.wire.tls.factory import ClientTLS, ServerTLS
 
 if TYPE_CHECKING:
-    from trioetcd.server.peer.rafthttp.handlers import EtcdHandlers
     from trioetcd.server.peer.rafthttp.snapshot_upload import Upload
 
 PEER_LIMITS = Limits(
@@ -326,65 +320,6 @@ def tls_at(place: Bound, tls: ServerTLS | None) -> ServerTLS | None:
     return tls if place.is_secure else None
 
 
-class _EtcdHandlers:
-    """`EtcdHandlers`, made for the first request that needs them."""
-
-    def __init__(self, parts: Components, services: Services) -> None:
-        self._parts = parts
-        self._services = services
-
-    async def handle(self, request: HTTPRequest) -> HTTPResponse:
-        return await self._made.handle(request)
-
-    async def upload(self, request: HTTPRequest, body: AsyncIterator[bytes]) -> HTTPResponse:
-        if self._services.comparison.mark.refuses_snapshot():
-            return HTTPResponse(503, MemberDiffers.text.encode())
-        return await self._made.upload(request, body)
-
-    @cached_property
-    def _made(self) -> EtcdHandlers:
-        from trioetcd.server.api.pages.endpoints import PeerPages
-        from trioetcd.server.peer.rafthttp.handlers import EtcdHandlers
-        from trioetcd.server.peer.rafthttp.snapshots import SnapshotFiles
-
-        parts = self._parts
-        return EtcdHandlers(
-            parts.member_id,
-            parts.membership,
-            parts.raft,
-            parts.links,
-            parts.formats,
-            SnapshotFiles(
-                parts.disk,
-                str(parts.snapshot_directory),
-                parts.rows,
-                parts.backend_executor,
-                parts.disk_space.lack_of_room,
-            ),
-            self._services.peer_questions,
-            PeerPages(parts.membership).handle,
-            parts.unix_seconds,
-            parts.log,
-        )
-
-
-def peer_answers(parts: Components, services: Services) -> Answers:
-    """The gRPC services and HTTP endpoints of the peer port."""
-    pages, timeouts = _EtcdHandlers(parts, services), parts.links.timeouts
-    return Answers(
-        services.peer_registry,
-        pages.handle,
-        PEER_LIMITS,
-        replace(PEER_KEEP_ALIVE, interval=timeouts.server, timeout=timeouts.server),
-        parts.unix_seconds,
-        drain=0.0,  # links work to the end, and then close at once
-        whose="peer",
-        opening=timeouts.server,
-        upload=pages.upload,
-        upload_stall=timeouts.stall,
-    )
-
-
 type ServeLobby = Callable[[Answers], AbstractAsyncContextManager[None]]
 """Serves these answers at the peer URLs during a block, before the member itself exists."""
 
@@ -410,20 +345,6 @@ async def running(ports: Sequence[Port]) -> AsyncIterator[None]:
         for port in ports:
             await nursery.start(port.run)
         yield
-
-
-async def start_peer_ports(
-    parts: Components,
-    services: Services,
-    transport: Transport,
-    places: Sequence[Bound],
-    tls: ServerTLS | None,
-) -> None:
-    """Serve other members at these addresses, and through tunnels."""
-    answers, log = peer_answers(parts, services), parts.log
-    ports = ports_at(places, answers, tls, log)
-    ports += await tunnel_ports(tls, parts.links.tunnel_listeners, answers, log)
-    transport.start("peer-port", ports)
 
 
 async def tunnel_ports(

@@ -13,21 +13,30 @@ that was told to require a login refuses clients instead.  It keeps voting, so t
 members go on serving, and one of them can take the commands that enable authentication.
 """
 
+import random
 from base64 import b64encode
 from contextlib import suppress
 
 import trio
 from google.protobuf.message import Message
 
+from trioetcd.actors.apply.actor import MvccActor
 from trioetcd.actors.auth.passwords import SALT_BYTES, effective_cost, hash_password, matches_hash
 from trioetcd.actors.auth.store import ROOT
-from trioetcd.actors.kernel import ActorStopped
+from trioetcd.actors.kernel import ActorStopped, Executor
 from trioetcd.actors.mvcc.rows import FIRST_REVISION
+from trioetcd.server.api.pipeline.admission import Gate
+from trioetcd.server.api.pipeline.proposals import Proposals
+from trioetcd.server.api.pipeline.reads import Reads
+from trioetcd.server.config.node_settings import NodeSettings
 from trioetcd.server.config.root_password import ALLOW_OPEN
-from trioetcd.server.node.components import Components
+from trioetcd.server.healing.client_refusal import ClientRefusal
 from trioetcd.server.node.duties.cluster_version import may_hold_3_4
+from trioetcd.server.peer.links import Links
+from trioetcd.server.storage.state import ReplicatedState
 from trioetcd.wire.errors import RoleAlreadyExists, UserAlreadyExists, UserEmpty
 from trioetcd.wire.pb import etcdserverpb
+from trioetcd.wire.support.log import Log
 
 # The auth revision begins at 1, and the user, the role and the grant each increase it.  It is
 # higher after `auth disable`, and after a restore.
@@ -55,21 +64,44 @@ OTHER_PASSWORD = "the user root has another password than this member's settings
 class RootSetup:
     """One member's part in the setup."""
 
-    def __init__(self, parts: Components) -> None:
-        self._parts = parts
-        self._auth = parts.auth
-        self._password = parts.settings.root_password
+    def __init__(
+        self,
+        settings: NodeSettings,
+        state: ReplicatedState,
+        mvcc: MvccActor,
+        reads: Reads,
+        proposals: Proposals,
+        links: Links,
+        gate: Gate,
+        client_refusal: ClientRefusal,
+        password_executor: Executor,
+        secrets: random.Random,
+        log: Log,
+    ) -> None:
+        self._settings = settings
+        self._state = state
+        self._mvcc = mvcc
+        self._reads = reads
+        self._proposals = proposals
+        self._links = links
+        self._gate = gate
+        self._client_refusal = client_refusal
+        self._password_executor = password_executor
+        self._secrets = secrets
+        self._log = log
+        self._auth = state.auth
+        self._password = settings.root_password
         self._has_refused = trio.Event()
         # A member that is damaged or low on disk space opens its ports before it has published.
-        parts.gate.awaits_auth = self._is_due() or bool(self._why_to_refuse())
+        self._gate.awaits_auth = self._is_due() or bool(self._why_to_refuse())
 
     async def secure_new_cluster(self) -> None:
         """Enable authentication if the cluster is new.  After an EtcdError, call this again."""
         if self._is_due():
-            await self._parts.reads.current()  # a member that is behind sees any cluster as new
+            await self._reads.current()  # a member that is behind sees any cluster as new
         if self._is_due():
             await self._set_up()
-        self._parts.gate.awaits_auth = bool(self._why_to_refuse())
+        self._gate.awaits_auth = bool(self._why_to_refuse())
 
     def refuse_if_open(self) -> None:
         """Refuse clients if the cluster lacks the protection that the settings ask for.
@@ -77,23 +109,22 @@ class RootSetup:
         Call this after the publication, which shows that this member's users are up to date.
         """
         if reason := self._why_to_refuse():
-            self._parts.log.error("this member refuses clients", reason=reason)
-            self._parts.client_refusal.note_open_cluster(reason)
+            self._log.error("this member refuses clients", reason=reason)
+            self._client_refusal.note_open_cluster(reason)
             self._has_refused.set()
-        self._parts.gate.awaits_auth = False
+        self._gate.awaits_auth = False
 
     async def serve_once_protected(self) -> None:
         """End that refusal, if there is one, when the operator has used another member."""
-        parts = self._parts
         await self._has_refused.wait()
         with suppress(ActorStopped):  # the member is exiting, and its supervisor reports why
             while not self._auth.enabled:
-                await parts.mvcc.wait_applied(parts.rows.applied_index + 1)
-            parts.client_refusal.note_open_cluster("")
+                await self._mvcc.wait_applied(self._state.rows.applied_index + 1)
+            self._client_refusal.note_open_cluster("")
 
     def _why_to_refuse(self) -> str:
         """A user root without authentication is what a deliberate `auth disable` leaves."""
-        requires_auth = self._parts.settings.requires_auth
+        requires_auth = self._settings.requires_auth
         if self._auth.enabled or (self._password and ROOT in self._auth.users):
             return ""
         if self._password:
@@ -104,7 +135,7 @@ class RootSetup:
         """Warn if this member has a root password that does not protect its cluster."""
         if not self._password or self._why_to_refuse():
             return
-        log, executor = self._parts.log, self._parts.seams.password_executor
+        log, executor = self._log, self._password_executor
         if not self._auth.enabled:
             log.warning(STAYS_OPEN, remedy=HOW_TO_ENABLE)
         elif not await executor.run(matches_hash, self._password, self._auth.users[ROOT].password):
@@ -112,8 +143,8 @@ class RootSetup:
 
     def _is_due(self) -> bool:
         """A member without a password only finishes a setup that another member has begun."""
-        has_served = self._parts.membership.has_history
-        is_new = not has_served and self._parts.store.revision == FIRST_REVISION
+        has_served = self._state.membership.has_history
+        is_new = not has_served and self._state.store.revision == FIRST_REVISION
         return is_new and self._is_unfinished() and bool(self._password or ROOT in self._auth.users)
 
     def _is_unfinished(self) -> bool:
@@ -127,19 +158,18 @@ class RootSetup:
         await self._propose("auth_user_grant_role", grant)
         await self._propose("auth_enable", etcdserverpb.AuthEnableRequest())
         if self._auth.enabled:
-            self._parts.log.info(ENABLED)
+            self._log.info(ENABLED)
 
     async def _propose(self, kind: str, request: Message) -> None:
         """Take one step, which another member may have taken first."""
         if self._is_unfinished():
             with suppress(UserAlreadyExists, RoleAlreadyExists, UserEmpty):
-                await self._parts.proposals.propose(kind, request.SerializeToString())
+                await self._proposals.propose(kind, request.SerializeToString())
 
     async def _new_user(self) -> etcdserverpb.AuthUserAddRequest:
-        parts, seams = self._parts, self._parts.seams
-        cost, salt = effective_cost(parts.settings.bcrypt_cost), seams.secrets.randbytes(SALT_BYTES)
-        hashed = await seams.password_executor.run(hash_password, self._password, cost, salt)
+        cost, salt = effective_cost(self._settings.bcrypt_cost), self._secrets.randbytes(SALT_BYTES)
+        hashed = await self._password_executor.run(hash_password, self._password, cost, salt)
         user = etcdserverpb.AuthUserAddRequest(name=ROOT, hashedPassword=b64encode(hashed).decode())
-        if may_hold_3_4(parts.membership, parts.links):  # it ignores the hash; see `AuthService`
-            user.password = self._password
+        if may_hold_3_4(self._state.membership, self._links):
+            user.password = self._password  # etcd 3.4 ignores the hash; see `AuthService`
         return user

@@ -69,12 +69,12 @@ class RunningNode:
 
     def __init__(self, parts: Components, log: Log, peer_tls: ClientTLS | None = None) -> None:
         self.parts = parts
-        self.services = services = Services(parts, parts.seams)
+        self.services = services = Services(parts)
         self.registry = services.registry
         if parts.settings.founders:
             _admit_members(parts, services)
         self.member_id = parts.member_id
-        self.cluster_id = parts.cluster_id
+        self.cluster_id = parts.storage.cluster_id
         self.tree = TreeNode("member")
         self.web = ClientPages(
             self.tree,
@@ -97,7 +97,7 @@ class RunningNode:
             parts.links,
             parts.reads,
             parts.proposals,
-            RootSetup(parts),
+            _make_root_setup(parts),
             log,
         )
         self.has_entered = trio.Event()  # set at the end of its startup
@@ -260,7 +260,7 @@ class RunningNode:
         parts = self.parts
         if parts.settings.hasten_first_election:
             shortest = parts.settings.heartbeat_interval
-            parts.raft.hasten_election(parts.rng.uniform(2, 6) * shortest)
+            parts.raft.hasten_election(parts.seams.rng.uniform(2, 6) * shortest)
 
     async def defragment_at_start(self) -> None:
         """Defragment the database if that frees `defrag_threshold_bytes`."""
@@ -322,6 +322,22 @@ class RunningNode:
             await trio.sleep(settings.election_timeout if is_mixed else settings.heartbeat_interval)
 
 
+def _make_root_setup(parts: Components) -> RootSetup:
+    return RootSetup(
+        parts.settings,
+        parts.state,
+        parts.mvcc,
+        parts.reads,
+        parts.proposals,
+        parts.links,
+        parts.gate,
+        parts.client_refusal,
+        parts.seams.password_executor,
+        parts.seams.secrets,
+        parts.log,
+    )
+
+
 def _admit_members(parts: Components, services: Services) -> None:
     """Let processes with the same founders join at the peer port."""
 
@@ -339,27 +355,31 @@ def _add_lazy_endpoints(
 
     def metrics() -> Page:
         from trioetcd.server.metrics.page import MetricsPage
+        from trioetcd.server.node.metric_sources import metric_sources
 
-        return MetricsPage(parts, services, pages, transport.reload_failures, transport.expiries)
+        sources = metric_sources(parts, services, pages)
+        return MetricsPage(sources, services.roster, transport.reload_failures, transport.expiries)
 
     def revisions() -> Page:
         from trioetcd.server.api.pages.debug import RevisionsPage
 
-        return RevisionsPage(parts.revision_times, parts.unix_seconds, parts.timekeeper.settle)
+        return RevisionsPage(
+            parts.revision_times, parts.seams.unix_seconds, parts.timekeeper.settle
+        )
 
     def backup_histories() -> Page:
         from trioetcd.actors.backup.own_histories import read_own_histories
         from trioetcd.server.api.pages.debug import BackupHistoriesPage
 
         # Without a backup now, the member may have had one before its startup.
-        noted = read_own_histories(parts.disk, parts.log_writer.directory).histories
+        noted = read_own_histories(parts.seams.disk, parts.storage.log_writer.directory).histories
         backup = parts.backup
         return BackupHistoriesPage(lambda: backup.access.own_histories if backup else noted)
 
     def reused_leases() -> Page:
         from trioetcd.server.api.pages.debug import ReusedLeasesPage
 
-        return ReusedLeasesPage(parts.ended_leases, parts.lease_table.exists)
+        return ReusedLeasesPage(parts.ended_leases, parts.state.leases.exists)
 
     def clients() -> Page:
         from trioetcd.server.api.pages.debug import ClientsPage
@@ -402,7 +422,7 @@ def _add_lazy_endpoints(
     pages.add("/debug/clients", made_late(clients))
     pages.add("/debug/compacted", made_late(lambda: key_pages().compacted))
     pages.add("/debug/lease-holders", made_late(lease_holders))
-    pages.add("/debug/history", parts.old_revisions.page)
+    pages.add("/debug/history", services.old_revisions.page)
     pages.add("/debug/reused-leases", made_late(reused_leases))
     pages.add("/debug/revisions", made_late(revisions))
     pages.add("/debug/usage", made_late(lambda: key_pages().usage))

@@ -6,6 +6,7 @@ from collections.abc import AsyncIterator, Callable
 from contextlib import AsyncExitStack, asynccontextmanager
 from dataclasses import dataclass
 from functools import partial
+from pathlib import Path
 from typing import TYPE_CHECKING
 
 import trio
@@ -23,10 +24,12 @@ from trioetcd.actors.kernel import (
 from trioetcd.actors.kernel.executor import AbandoningExecutor
 from trioetcd.actors.wal.disk import Disk, RealDisk
 from trioetcd.server.api.services.auth import THREADS as PASSWORD_THREADS
+from trioetcd.server.audit import AuditFile
 from trioetcd.server.config.node_settings import NodeSettings
 from trioetcd.server.errors import StartError
-from trioetcd.server.node.components import Seams
 from trioetcd.server.node.ports import PeerTLS
+from trioetcd.server.peer.direct_calls import DirectCalls
+from trioetcd.server.peer.timeouts import PeerTimeouts
 from trioetcd.server.storage.data_directory import Databases
 from trioetcd.wire.net.network import Network
 from trioetcd.wire.support.log import Log
@@ -37,6 +40,33 @@ if TYPE_CHECKING:
     from trioetcd.actors.backup.archive import Archive
 
 BACKUP_THREADS = 8  # three work at most; the others may hang at a dead destination
+
+
+@dataclass(frozen=True)
+class Seams:
+    """Access to the outside: network, disk, threads, random numbers, wall clock."""
+
+    network: Network
+    peer_tls: ClientTLS | None  # for connections to other members
+    disk: Disk
+    wal_executor: TimedExecutor  # one thread
+    backend_executor: Executor  # another thread
+    password_executor: Executor  # few threads
+    rng: random.Random
+    secrets: random.Random  # unpredictable
+    unix_seconds: Callable[[], float]
+    steady_seconds: Callable[[], float] = trio.current_time  # also counts the time of a suspend
+    backup: tuple[Archive, Executor] | None = None  # the executor abandons calls that hang
+    file_executor: Executor | None = None  # for syncs that must not delay the log; None: the wal's
+    audit_disk: Disk | None = None  # a real one also if the data are in memory; None: `disk`
+    cpu_seconds: Callable[[], float] = trio.current_time  # that the calling thread has used
+
+    def audit_file(self, path: Path) -> AuditFile:
+        return AuditFile(self.audit_disk or self.disk, str(path), self.unix_seconds)
+
+    def direct_calls(self, settings: NodeSettings) -> DirectCalls:
+        seconds = PeerTimeouts(settings.election_timeout).connect
+        return DirectCalls(self.network, self.peer_tls, self.rng, seconds)
 
 
 @dataclass(frozen=True)

@@ -29,13 +29,19 @@ from trioetcd.server.api.services.snapshot import SnapshotService
 from trioetcd.server.api.services.watch import WatchService
 from trioetcd.server.audit import Audit
 from trioetcd.server.config.node_settings import TracingSettings
+from trioetcd.server.healing.source import HealingSource
 from trioetcd.server.healing.standing import require_fit_to_vote
 from trioetcd.server.integrity.comparison import Comparison
 from trioetcd.server.integrity.corruption import CorruptionChecks
-from trioetcd.server.node.components import Components, Seams
+from trioetcd.server.integrity.fingerprints import Fingerprints
+from trioetcd.server.integrity.outvoted import OutvotedHandover, OutvotedMark
+from trioetcd.server.integrity.repair_source import RepairSource
+from trioetcd.server.node.components import Components
 from trioetcd.server.node.duties.cluster_version import VersionDuty, may_hold_3_4
+from trioetcd.server.node.duties.lease_expiry import let_leases_expire
 from trioetcd.server.node.duties.monitor import answer_report
 from trioetcd.server.node.duties.promotion import promote_learners
+from trioetcd.server.node.duties.reclaimer import Reclaimer
 from trioetcd.server.peer.protocol import (
     DATABASE_SIZE,
     DEFRAGMENT,
@@ -48,6 +54,7 @@ from trioetcd.server.peer.protocol import (
 )
 from trioetcd.server.peer.server import PeerService, RPCHandler
 from trioetcd.server.peer.voter_formats import report_formats
+from trioetcd.server.storage.old_revisions import OldRevisionMeter
 from trioetcd.server.storage.snapshots import BackendTarget
 from trioetcd.wire.grpc.server.service import Registry
 from trioetcd.wire.support.extras import install_command
@@ -59,27 +66,33 @@ if TYPE_CHECKING:
 class Services:
     """The registries of a member's ports, and the services that other modules use directly."""
 
-    def __init__(self, parts: Components, seams: Seams) -> None:
+    def __init__(self, parts: Components) -> None:
         self.member_changes = _make_member_changes(parts)
         self.removals = _make_removals(parts, self.member_changes)
         self.promotions = _make_promotions(parts, self.member_changes)
         self.cluster = _make_cluster(parts, self.member_changes, self.removals, self.promotions)
         self.maintenance = _make_maintenance(parts)
-        self.roster = Roster(parts.auth, parts.unix_seconds)
+        self.roster = Roster(parts.auth, parts.seams.unix_seconds)
         self.monitor = MonitorService(
             parts.member_id, parts.membership, parts.links, parts.permissions, self.roster
         )
-        self.auth = _make_auth(parts, seams)
+        self.auth = _make_auth(parts)
         self.corruption = _make_corruption_checks(parts, self.maintenance)
-        self.comparison = Comparison(parts)
+        self.comparison = _make_comparison(parts)
+        self.old_revisions = OldRevisionMeter(parts.store, parts.clients.own, parts.gate)
+        self.reclaimer = _make_reclaimer(parts, self.old_revisions)
+        self.repair_source = RepairSource(
+            parts.backend, parts.core, parts.links, parts.membership, parts.alarms
+        )
+        self.healing_source = _make_healing_source(parts)
         fast_path = parts.settings._fast_path
         self.registry = GatedRegistry(parts.gate, parts.permissions, fast_path=fast_path)
         self.peer_registry = Registry(fast_path=fast_path)
         self._serve_clients(parts)
         self._observe_calls(parts)
         self._serve_members(parts)
-        others = [*parts.duties, *self._duties(parts)]
-        self.duties: list[Duty] = [self.comparison.run, partial(self.comparison.mark.lead, others)]
+        unless_outvoted = partial(_make_handover(parts).lead, list(self._duties(parts)))
+        self.duties: list[Duty] = [self.comparison.run, unless_outvoted]
         # HashKV at a compacted revision is etcd's only where someone is expected to compare it.
         parts.store.hashes_compactions = lambda: bool(
             parts.settings.compact_hash_check_interval or parts.links.etcd_members
@@ -120,7 +133,7 @@ class Services:
             observe(self.registry, self.handling)
         self.audit: Audit | None = None
         if settings.audit_log is not None:
-            self.audit = Audit(parts.permissions, parts.unix_seconds)
+            self.audit = Audit(parts.permissions, parts.seams.unix_seconds)
             self.audit_file = parts.seams.audit_file(settings.audit_log)
             observe(self.registry, self.audit)
             parts.dispatcher.observer = self.audit
@@ -131,20 +144,20 @@ class Services:
     def _serve_members(self, parts: Components) -> None:
         service = PeerService(
             parts.member_id,
-            parts.cluster_id,
+            parts.storage.cluster_id,
             parts.raft,
             parts.membership,
             parts.links,
             parts.arbiter,
             BackendTarget(parts.rows, parts.disk_space, self.comparison.mark.refuses_snapshot),
-            parts.backend_executor,
+            parts.seams.backend_executor,
             parts.log,
             parts.links.traffic,
             parts.formats,
         )
         questions = PeerRPCs(
             parts.member_id,
-            parts.cluster_id,
+            parts.storage.cluster_id,
             parts.membership,
             parts.store,
             parts.links,
@@ -152,15 +165,15 @@ class Services:
             parts.leases_router,
             self.maintenance.hash_kv_of,
             self.corruption.verified_hash,
-            parts.repair_source.send_database,
+            self.repair_source.send_database,
         )
         others: dict[str, RPCHandler] = {
             STANDING: parts.self_report.respond,
-            HEAL: parts.healing_source.heal,
+            HEAL: self.healing_source.heal,
             VOTER_FORMATS: partial(report_formats, parts.membership, parts.formats),
-            DISK_SPACE: partial(answer_report, parts),
-            DATABASE_SIZE: parts.reclaimer.report,
-            DEFRAGMENT: parts.reclaimer.defragment,
+            DISK_SPACE: partial(answer_report, parts.member_id, parts.disk_space),
+            DATABASE_SIZE: self.reclaimer.report,
+            DEFRAGMENT: self.reclaimer.defragment,
             FINGERPRINT: self.comparison.fingerprints.respond,
             OUTVOTED: self.comparison.accept_result,
         }
@@ -170,13 +183,16 @@ class Services:
 
     def _duties(self, parts: Components) -> Iterator[Duty]:
         settings, membership, links = parts.settings, parts.membership, parts.links
+        yield partial(let_leases_expire, parts.lessor, parts.core, parts.mvcc)
+        if parts.backup is not None:
+            yield parts.backup.lead
         yield VersionDuty(parts.member_id, membership, links, parts.proposals, parts.log).run
         yield partial(
             promote_learners, membership, parts.core.status, links, parts.formats, self.promotions
         )
         yield self.corruption.end_alarms
         if settings.auto_reclaim:
-            yield parts.reclaimer.run
+            yield self.reclaimer.run
         if settings.corrupt_check_interval:
             yield self.corruption.every(settings.corrupt_check_interval)
         if settings.compact_hash_check_interval:
@@ -193,7 +209,7 @@ def _make_kv(parts: Components) -> KVService:
         parts.headers,
         parts.raft.status,
         parts.permissions,
-        parts.applier.checked_txns,
+        parts.state.applier.checked_txns,
         max_txn_ops=settings.max_txn_ops,
         chunk_bytes=settings.max_request_bytes,
     )
@@ -236,7 +252,7 @@ def _make_cluster(
         links,
         reads,
         parts.clone_check,
-        unix_seconds=parts.unix_seconds,
+        unix_seconds=parts.seams.unix_seconds,
         max_learners=settings.max_learners,
     )
     replicas = ReplicaAdditions(
@@ -269,7 +285,8 @@ def _make_maintenance(parts: Components) -> MaintenanceService:
     )
 
 
-def _make_auth(parts: Components, seams: Seams) -> AuthService:
+def _make_auth(parts: Components) -> AuthService:
+    seams = parts.seams
     return AuthService(
         parts.dispatcher,
         parts.auth,
@@ -322,6 +339,77 @@ def _make_corruption_checks(parts: Components, maintenance: MaintenanceService) 
     )
 
 
+def _make_comparison(parts: Components) -> Comparison:
+    fingerprints = Fingerprints(
+        parts.state, parts.core, parts.mvcc, parts.backend, parts.gate, parts.clients.own
+    )
+    mark = OutvotedMark(
+        parts.gate,
+        parts.client_refusal,
+        parts.identity_file,
+        parts.backend,
+        parts.given_up,
+        parts.log,
+        give_up_proposals=parts.dispatcher.pending.give_up,
+    )
+    return Comparison(
+        fingerprints,
+        mark,
+        parts.core,
+        parts.membership,
+        parts.links,
+        parts.reads,
+        parts.gate,
+        parts.log,
+        request_timeout=parts.proposals.timeout,
+        renew_backup=parts.backup.renew_snapshot if parts.backup else None,
+    )
+
+
+def _make_handover(parts: Components) -> OutvotedHandover:
+    return OutvotedHandover(
+        parts.gate,
+        parts.raft,
+        parts.membership,
+        parts.links,
+        parts.seams.rng,
+        parts.log,
+        election_timeout=parts.settings.election_timeout,
+        heartbeat_interval=parts.settings.heartbeat_interval,
+    )
+
+
+def _make_reclaimer(parts: Components, old_revisions: OldRevisionMeter) -> Reclaimer:
+    return Reclaimer(
+        parts.member_id,
+        parts.store,
+        parts.backend,
+        parts.quota,
+        parts.gate,
+        parts.disk_space,
+        old_revisions,
+        parts.revision_times,
+        parts.membership,
+        parts.alarms,
+        parts.proposals,
+        parts.links,
+        parts.log,
+    )
+
+
+def _make_healing_source(parts: Components) -> HealingSource:
+    return HealingSource(
+        parts.raft,
+        parts.core,
+        parts.links,
+        parts.self_report,
+        parts.arbiter,
+        parts.reads,
+        parts.proposals,
+        parts.log,
+    )
+
+
 def _make_tracing(parts: Components, settings: TracingSettings) -> Tracing | None:
     try:
         from trioetcd.server.api.observe.tracing import Tracing
@@ -329,4 +417,4 @@ def _make_tracing(parts: Components, settings: TracingSettings) -> Tracing | Non
         message = "distributed tracing is off, because the extra tracing is not installed"
         parts.log.warning(message, error=str(error), hint=install_command("tracing"))
         return None
-    return Tracing(parts.proposals.times, parts.unix_seconds, **asdict(settings))
+    return Tracing(parts.proposals.times, parts.seams.unix_seconds, **asdict(settings))

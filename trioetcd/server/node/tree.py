@@ -70,8 +70,8 @@ from trioetcd.server.api.observe.slow_requests import SlowRequestLog
 from trioetcd.server.api.pipeline.reads import run_long_reads, run_reads
 from trioetcd.server.audit import run_audit
 from trioetcd.server.node.components import Components
-from trioetcd.server.node.duties.compactor import Compactor
-from trioetcd.server.node.duties.monitor import run_monitor
+from trioetcd.server.node.duties.compactor import Compactor, policy_for
+from trioetcd.server.node.duties.monitor import MonitorParts, run_monitor
 from trioetcd.server.node.services import Services
 from trioetcd.server.peer.links import run_links
 from trioetcd.wire.support.log import Log
@@ -80,6 +80,7 @@ DERIVED_BURST, PEERS_BURST, PERIOD = 5, 10, 60.0  # restarts within PERIOD secon
 # Etcd splits responses that exceed the request limit by this much.
 FRAGMENT_OVERHEAD_BYTES = 512 * 1024
 COMMIT_GRACE = 30.0  # seconds for the backend's last commit
+CHECKPOINT_SECONDS = 300.0  # between lease checkpoints; etcd's value
 
 
 def build_tree(
@@ -126,14 +127,16 @@ def build_tree(
 
 
 def durable(parts: Components, services: Services) -> list[Child]:
-    ends = LogEndRecorder(parts.log_writer, parts.record_log_end, parts.log)
+    storage, seams = parts.storage, parts.seams
+    record_end = partial(parts.file_executor.run, storage.record_end)
+    ends = LogEndRecorder(storage.log_writer, record_end, parts.log)
     wal = partial(
         run_wal,
         parts.wal,
-        parts.log_writer,
-        parts.wal_executor,
+        storage.log_writer,
+        seams.wal_executor,
         parts.raft.persisted,
-        partial(files.save, parts.disk, parts.snapshot_directory),
+        partial(files.save, seams.disk, storage.snapshot_directory),
         parts.log,
         ends,
     )
@@ -141,13 +144,13 @@ def durable(parts: Components, services: Services) -> list[Child]:
     backend = partial(
         run_backend,
         parts.backend,
-        parts.backend_executor,
+        seams.backend_executor,
         schedule=CommitSchedule(parts.settings.batch_interval, parts.quota.limit_bytes),
         times=parts.commit_times,
-        directory=parts.snapshot_directory,
+        directory=storage.snapshot_directory,
         log=parts.log,
         scrub_interval=scrub_interval if scrub_interval > 0 else math.inf,
-        cpu_seconds=parts.seams.cpu_seconds,
+        cpu_seconds=seams.cpu_seconds,
         room=parts.disk_space,
     )
     listeners = AppliedListeners(
@@ -167,7 +170,7 @@ def durable(parts: Components, services: Services) -> list[Child]:
         parts.mvcc,
         parts.state,
         parts.membership,
-        parts.conf_state,
+        storage.conf_state,
         parts.backend,
         listeners,
     )
@@ -176,13 +179,13 @@ def durable(parts: Components, services: Services) -> list[Child]:
     snapshotter = partial(
         run_snapshotter,
         parts.snapshotter,
-        parts.disk,
-        parts.snapshot_directory,
+        seams.disk,
+        storage.snapshot_directory,
         parts.wal,
         parts.backend,
-        parts.wal_executor,
+        seams.wal_executor,
         parts.raft.compact,
-        partial(parts.backend_executor.run, parts.log_writer.remove),
+        partial(seams.backend_executor.run, storage.log_writer.remove),
         parts.log,
     )
     return [
@@ -203,17 +206,17 @@ def derived(parts: Components) -> list[Child]:
     lessor = partial(
         run_lessor,
         parts.lessor,
-        parts.lease_table,
+        parts.state.leases,
         parts.proposals.propose_as_leader,
         election_timeout=settings.election_timeout,
-        checkpoint_interval=parts.checkpoint_interval,
+        checkpoint_interval=CHECKPOINT_SECONDS if settings.lease_checkpoints else None,
     )
-    compactor = Compactor(
-        parts.compaction_policy, parts.store, parts.raft.status, parts.proposals, parts.log
-    )
+    new_policy = partial(policy_for, settings.compaction)
+    compactor = Compactor(new_policy, parts.store, parts.raft.status, parts.proposals, parts.log)
 
     def watch_hub(*, task_status: trio.TaskStatus[WatchHub]) -> Awaitable[object]:
-        ticks = ProgressSchedule(parts.rng, settings.watch_progress_interval)  # new for each start
+        # Each start gets a new schedule.
+        ticks = ProgressSchedule(parts.seams.rng, settings.watch_progress_interval)
         return run_watch_hub(
             parts.hub,
             parts.store,
@@ -233,10 +236,34 @@ def derived(parts: Components) -> list[Child]:
             inbox=parts.reads.long_inbox,
         ),
         Child("compactor", compactor.run),
-        Child("monitor", partial(run_monitor, parts), inbox=parts.monitor.inbox),
+        Child("monitor", partial(run_monitor, _monitor_parts(parts)), inbox=parts.monitor.inbox),
         Child("timekeeper", parts.timekeeper.run),
         *([Child("backup", backup.run, stop=backup.stop)] if backup else []),
     ]
+
+
+def _monitor_parts(parts: Components) -> MonitorParts:
+    return MonitorParts(
+        member_id=parts.member_id,
+        monitor=parts.monitor,
+        disk_space=parts.disk_space,
+        alarms=parts.alarms,
+        proposals=parts.proposals,
+        raft=parts.raft,
+        gate=parts.gate,
+        give_up_proposals=parts.dispatcher.pending.give_up,
+        quota=parts.quota,
+        links=parts.links,
+        membership=parts.membership,
+        formats=parts.formats,
+        identity_file=parts.identity_file,
+        log_writer=parts.storage.log_writer,
+        file_executor=parts.file_executor,
+        backend=parts.backend,
+        snapshotter=parts.snapshotter,
+        revision_times=parts.revision_times,
+        log=parts.log,
+    )
 
 
 def peers(parts: Components, begin: Callable[[Child], None]) -> list[Child]:
@@ -257,7 +284,7 @@ def edge(parts: Components, services: Services) -> list[Child]:
     ]
     if services.audit is not None:
         audit = partial(
-            run_audit, services.audit, services.audit_file, parts.backend_executor, parts.log
+            run_audit, services.audit, services.audit_file, parts.seams.backend_executor, parts.log
         )
         children.append(Child("audit", audit))
     if services.tracing is not None:

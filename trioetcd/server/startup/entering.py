@@ -1,16 +1,24 @@
 """The last steps of a startup, once the member's actors run: it checks, publishes and promotes."""
 
 import math
+from collections.abc import Callable
 from typing import TYPE_CHECKING
 
 import trio
 
+from trioetcd.actors.cluster.membership import Membership
 from trioetcd.actors.kernel import ActorStopped
+from trioetcd.actors.raft.status import RaftStatus
+from trioetcd.server.api.pipeline.admission import Gate
+from trioetcd.server.api.pipeline.reads import Reads
+from trioetcd.server.config.node_settings import NodeSettings
 from trioetcd.server.errors import StartError
+from trioetcd.server.healing.arbiter import Arbiter
 from trioetcd.server.integrity.corruption import Inconsistent
 from trioetcd.server.node.publication import RETRY_SECONDS
 from trioetcd.server.node.running_node import RunningNode
 from trioetcd.server.peer.dialing.link_settings import LISTEN_SECONDS
+from trioetcd.server.storage.disk_space import DiskSpace
 from trioetcd.wire.errors import EtcdError
 from trioetcd.wire.support.tasks import background_tasks, move_on_when
 
@@ -24,20 +32,36 @@ class Entrance:
     def __init__(
         self,
         node: RunningNode,
+        settings: NodeSettings,
+        gate: Gate,
+        membership: Membership,
+        status: RaftStatus,
+        reads: Reads,
+        arbiter: Arbiter,
+        disk_space: DiskSpace,
         join_request: JoinRequest | None,
         *,
+        contact_seconds: float,
+        on_caught_up: Callable[[], None],
         has_joined: bool,
         is_copy: bool,
     ) -> None:
-        """`join_request` has just added the member.  For `has_joined` see `record_join`."""
+        """`join_request` has just added the member, which the leader must then reach within
+        `contact_seconds`.  For `has_joined` see `record_join`.
+        """
         self._node = node
+        self._settings = settings
+        self._gate = gate
+        self._membership = membership
+        self._status = status
+        self._reads = reads
+        self._arbiter = arbiter
+        self._disk_space = disk_space
         self._join_request = join_request
+        self._contact_seconds = contact_seconds
+        self._on_caught_up = on_caught_up
         self._has_joined = has_joined
         self._is_copy = is_copy
-        self._settings = node.parts.settings
-        self._gate = node.parts.gate
-        self._membership = node.parts.membership
-        self._status = node.parts.raft.status
 
     def why_waiting(self) -> str:
         if self._gate.damage or self._status.leader:
@@ -58,12 +82,12 @@ class Entrance:
             if self._join_request is not None:
                 await self._require_contact(self._join_request)
             await node.publish()
-            node.parts.arbiter.note_entry()
+            self._arbiter.note_entry()
             await self._promote_if_due()
             await self._gate.until_undamaged()  # it may have met another history before its own
         if node.stopped.is_set():
             raise StartError(node.why_removed)
-        node.parts.begin_revision_times()  # it has caught up
+        self._on_caught_up()
         node.publisher.root_setup.refuse_if_open()
         node.has_entered.set()
 
@@ -102,7 +126,7 @@ class Entrance:
 
     async def _require_contact(self, request: JoinRequest) -> None:
         """Wait until the leader connects to this new member, or else undo the addition."""
-        with trio.move_on_after(self._node.parts.links.timeouts.join_progress):
+        with trio.move_on_after(self._contact_seconds):
             await self._node.publisher.wait_for_leader()
         if not self._status.term:
             await request.withdraw(self._node.member_id)
@@ -123,8 +147,8 @@ class Entrance:
         while self._is_promotion_due():
             began = trio.current_time()
             try:
-                await node.parts.reads.current()
-                if node.parts.disk_space.check().is_aside:
+                await self._reads.current()
+                if self._disk_space.check().is_aside:
                     await trio.sleep(RETRY_SECONDS)  # the monitor has logged why
                 elif trio.current_time() - began < self._settings.election_timeout:
                     await node.services.promotions.propose(node.member_id)

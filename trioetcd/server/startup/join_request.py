@@ -27,7 +27,7 @@ from trioetcd.client.transport.endpoints import Retry
 from trioetcd.server.config.node_settings import NodeSettings
 from trioetcd.server.errors import StartError, as_start_error
 from trioetcd.server.healing.identity import Identity
-from trioetcd.server.node.components import Seams
+from trioetcd.server.node.seams import Seams
 from trioetcd.server.peer.direct_calls import PeerReport
 from trioetcd.server.peer.timeouts import PeerTimeouts
 from trioetcd.server.startup.actions import Situation

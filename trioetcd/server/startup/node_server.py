@@ -26,6 +26,7 @@ from trioetcd.server.errors import StartError
 from trioetcd.server.memory import keep_freed_memory, return_freed_memory, spare_collector
 from trioetcd.server.node.embedded_node import ending_with
 from trioetcd.server.node.listening import Bound, bound
+from trioetcd.server.node.peer_port import start_peer_ports
 from trioetcd.server.node.ports import (
     Answers,
     PeerTLS,
@@ -33,7 +34,6 @@ from trioetcd.server.node.ports import (
     ports_at,
     protocols_of,
     running,
-    start_peer_ports,
     tls_at,
 )
 from trioetcd.server.node.running_node import RunningNode
@@ -165,7 +165,7 @@ async def _serve_early(
     """Serve other members and monitoring, before this member has joined its cluster."""
     await probes.aclose()
     node.registry.origins = origins
-    pages, clock = node.web.monitoring().handle, node.parts.unix_seconds
+    pages, clock = node.web.monitoring().handle, node.parts.seams.unix_seconds
     how = (listen.limits, listen.keep_alive, clock, 0.0)
     for_metrics = Answers(node.registry.without_methods(), pages, *how, roster=node.services.roster)
     await start_peer_ports(
@@ -218,7 +218,7 @@ def _client_answers(config: ServerConfig, node: RunningNode) -> tuple[Answers, A
     )
     endpoints = not_found if listen.client_http_urls else access.handle
     refuse_body = plain_refusal if listen.client_http_urls else access.refuse_body
-    how = (listen.limits, listen.keep_alive, node.parts.unix_seconds)
+    how = (listen.limits, listen.keep_alive, node.parts.seams.unix_seconds)
     roster, no_methods = node.services.roster, node.registry.without_methods()
     for_clients = Answers(node.registry, endpoints, *how, refuse_body=refuse_body, roster=roster)
     for_pages = Answers(

@@ -27,8 +27,8 @@ import trio
 from trioetcd.actors.cluster.view import ClusterView
 from trioetcd.server.errors import StartError
 from trioetcd.server.healing.standing import Confirmation, Standing
-from trioetcd.server.node.components import Seams
 from trioetcd.server.node.ports import ServeLobby, lobby_answers
+from trioetcd.server.node.seams import Seams
 from trioetcd.server.peer.direct_calls import NoResponse
 from trioetcd.server.peer.protocol import Introduction, TooOld
 from trioetcd.server.startup.actions import Situation

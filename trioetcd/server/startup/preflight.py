@@ -12,7 +12,7 @@ from trioetcd.actors.wal.disk import Disk, DiskFull, write_file
 from trioetcd.actors.wal.segments import SEGMENT_BYTES
 from trioetcd.server.config.node_settings import NodeSettings
 from trioetcd.server.errors import StartError, as_start_error, creating_log
-from trioetcd.server.node.components import Seams
+from trioetcd.server.node.seams import Seams
 from trioetcd.server.startup.actions import Situation
 from trioetcd.server.startup.disk_state import Condition
 from trioetcd.server.storage.data_directory import DataDirectory

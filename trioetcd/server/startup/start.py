@@ -24,12 +24,13 @@ from trioetcd.server.config.embedded_checks import check_client_certificates, lo
 from trioetcd.server.config.node_settings import NodeSettings
 from trioetcd.server.errors import StartError, as_start_error
 from trioetcd.server.healing.obstacles import StartAgain
-from trioetcd.server.node.components import Components, Seams
+from trioetcd.server.node.components import Components
 from trioetcd.server.node.embedded_node import StandardLog, accepting, ending_with, peer_tls_of
 from trioetcd.server.node.listening import bound
-from trioetcd.server.node.ports import PeerTLS, ServeLobby, serve_lobby_at, start_peer_ports
+from trioetcd.server.node.peer_port import start_peer_ports
+from trioetcd.server.node.ports import PeerTLS, ServeLobby, serve_lobby_at
 from trioetcd.server.node.running_node import RunningNode
-from trioetcd.server.node.seams import NodeSeams, real_databases, real_seams
+from trioetcd.server.node.seams import NodeSeams, Seams, real_databases, real_seams
 from trioetcd.server.startup.actions import Situation, open_storage
 from trioetcd.server.startup.disk_state import classify
 from trioetcd.server.startup.entering import Entrance
@@ -109,7 +110,7 @@ async def _started(
     while not is_running:
         with may_start_again():
             async with start(hooks=hooks) as node:
-                if node.parts.healer.requester.has_unused_copy:
+                if node.parts.healer.has_unused_copy:
                     await _until_log_is_whole(node)
                 is_running = True
                 yield node
@@ -187,7 +188,7 @@ async def start_node(
             with as_start_error("cannot open the audit log: "):
                 check_audit_log(settings, seams)
         node = _assemble(settings, storage, seams, log, is_joining=join_request is not None)
-        entrance = Entrance(node, join_request, has_joined=has_joined, is_copy=storage.is_copy)
+        entrance = _make_entrance(node, join_request, has_joined=has_joined)
         hooks.built()
         if hooks.serve_early is None and settings._has_peers:
             places = await stack.enter_async_context(bound(seams.network, settings.peer_urls))
@@ -249,6 +250,27 @@ def _assemble(
             "together with its link db, and start again, which repairs it from the log or from "
             "other members"
         ) from error
+
+
+def _make_entrance(
+    node: RunningNode, join_request: JoinRequest | None, *, has_joined: bool
+) -> Entrance:
+    parts = node.parts
+    return Entrance(
+        node,
+        parts.settings,
+        parts.gate,
+        parts.membership,
+        parts.raft.status,
+        parts.reads,
+        parts.arbiter,
+        parts.disk_space,
+        join_request,
+        contact_seconds=parts.links.timeouts.join_progress,
+        on_caught_up=parts.begin_revision_times,
+        has_joined=has_joined,
+        is_copy=parts.storage.is_copy,
+    )
 
 
 @asynccontextmanager

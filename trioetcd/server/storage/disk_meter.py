@@ -4,11 +4,10 @@ The file system's free space alone would mislead.  Some changes are not written 
 the preallocated segment can take more, and old segments can be removed.
 """
 
-from collections.abc import Callable
-
 from trioetcd.actors.backend.actor import BackendActor
 from trioetcd.actors.backend.database_link import FILE_NAME
 from trioetcd.actors.backend.lmdb_files import DAMAGED_SUFFIX, INCOMING_NAME, is_kept_name
+from trioetcd.actors.mvcc.store import Store
 from trioetcd.actors.raft.core.log import Log as RaftLog
 from trioetcd.actors.snapshot.actor import Snapshotter
 from trioetcd.actors.wal.disk import Disk, Space
@@ -47,13 +46,13 @@ class DiskMeter:
         self,
         disk: Disk,
         storage: Storage,
+        store: Store,
         backend: BackendActor,
         snapshotter: Snapshotter,
         raft_log: RaftLog,
         log: Log,
         *,
         keeps_copy: bool,
-        count_keys: Callable[[], int],
     ) -> None:
         """With `keeps_copy`, space is kept free for a defragmentation."""
         self._disk = disk
@@ -65,7 +64,7 @@ class DiskMeter:
         self._log = log
         self._keeps_copy = keeps_copy
         self._has_copy_fitted = False
-        self._count_keys = count_keys
+        self._store = store
         self._free_pages = FreePages()
         self._spaces: tuple[Space, Space] | None = None  # the last that could be measured
         self._usage: Usage | None = None
@@ -95,7 +94,7 @@ class DiskMeter:
             segment_left=self._wal.segment_left - unstable,
             log_surplus=obsolete * SEGMENT_BYTES - self._wal.unallocated_bytes,
             size=size,
-            tombstones=min(self._count_keys() * TOMBSTONE_BYTES, MAX_TOMBSTONES_BYTES),
+            tombstones=min(len(self._store.index) * TOMBSTONE_BYTES, MAX_TOMBSTONES_BYTES),
         )
         # Old segments make way for a defragmentation, whether or not its space is reserved.
         left = wal.free - margin(wal) - in_use * usage.is_shared

@@ -18,9 +18,9 @@ from trioetcd.server.api.observe import request_summary
 from trioetcd.server.api.observe.request_summary import MAX_CHARACTERS, summarize
 from trioetcd.server.api.observe.slow_requests import MAX_LINES, SlowRequestLog
 from trioetcd.server.config.node_settings import NodeSettings
-from trioetcd.server.node.components import Seams
 from trioetcd.server.node.ports import PeerTLS
 from trioetcd.server.node.running_node import RunningNode
+from trioetcd.server.node.seams import Seams
 from trioetcd.server.startup.start import start_node
 from trioetcd.server.storage.data_directory import Databases
 from trioetcd.testing.disk import SimulatedDisk
@@ -149,9 +149,9 @@ async def test_slow_request_lines_are_rate_limited(autojump_clock):
 async def test_entries_that_take_long_to_apply_are_logged_and_counted(autojump_clock):
     log, executor = Remembering(), SlowExecutor()
     async with member_with_slow_disk(log, executor, slow_apply=-1.0) as node:
-        before = node.parts.applier.times.slow
+        before = node.parts.state.applier.times.slow
         await Caller(node).put(b"a", b"secret")
-        assert node.parts.applier.times.slow == before + 1
+        assert node.parts.state.applier.times.slow == before + 1
     message, fields = log.warnings[-1]
     assert message == "apply request took too long"
     assert 'put:<key:"a" value_size:6>' in fields["request"]

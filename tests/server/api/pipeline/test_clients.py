@@ -344,7 +344,7 @@ async def test_a_clients_revoke_overtakes_its_own_writes(node, autojump_clock):
     await greedy.flood(TXN, WIDE, 100)
     assert len(greedy.errors) < 10  # its connection is read, and so are its renewals
     await greedy.flood(REVOKE, pb.LeaseRevokeRequest(ID=7), 1)
-    while node.parts.lease_table.exists(7):
+    while node.parts.state.leases.exists(7):
         await trio.lowlevel.checkpoint()
     assert len(greedy.errors) < 20
 
@@ -473,7 +473,7 @@ async def test_writes_that_take_long_to_apply_are_proposed_one_at_a_time(
 
 @pytest.mark.slow
 async def test_applying_counts_as_time_used(node, monkeypatch, autojump_clock):
-    applier, greedy = node.parts.applier, Greedy(node)
+    applier, greedy = node.parts.state.applier, Greedy(node)
     apply = applier.apply
     monkeypatch.setattr(applier, "apply", lambda *given: autojump_clock.jump(0.01) or apply(*given))
     await greedy.flood(TXN, WIDE, 2)

@@ -491,7 +491,7 @@ async def test_a_password_that_changes_during_a_login_is_checked_again(
     parts = node.parts
     new = etcdserverpb.AuthUserChangePasswordRequest(name="alice", hashedPassword="bmV3")
     executor = Meddling(lambda: parts.auth.change_password(new))
-    node.services.auth.passwords = Passwords(executor, parts.rng, CHEAP)
+    node.services.auth.passwords = Passwords(executor, parts.seams.rng, CHEAP)
     answer = await auth(Caller(node), "Authenticate", name="alice", password=PASSWORDS["alice"])
     assert answer == AuthFailed.text
     assert executor.checks == 2
@@ -501,7 +501,7 @@ async def test_a_login_that_waits_long_still_succeeds(node: RunningNode, autojum
     """Also if others change meanwhile, which is no reason to hash his password again."""
     parts = node.parts
     executor = Meddling(lambda: parts.auth.add_role("meanwhile"))
-    node.services.auth.passwords = Passwords(executor, parts.rng, CHEAP)
+    node.services.auth.passwords = Passwords(executor, parts.seams.rng, CHEAP)
     alice = await log_in(node, "alice")
     assert executor.checks == 1
     assert isinstance(await alice.get(b"a"), etcdserverpb.RangeResponse)

@@ -40,7 +40,7 @@ def parts_of(member: Member) -> Components:
 
 
 def actions(cluster: Cluster, action: str) -> int:
-    return sum(parts_of(one).reclaimer.actions[action] for one in cluster.running)
+    return sum(one.node.services.reclaimer.actions[action] for one in cluster.running)
 
 
 async def update(folder: Path, quota: int, quotas: int, seed: int) -> dict[str, int]:

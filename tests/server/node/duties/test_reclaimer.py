@@ -51,7 +51,7 @@ async def test_a_failed_defragmentation_is_soon_repeated_while_writes_are_refuse
     defragment, failed = Reclaimer.defragment, trio.Event()
 
     async def fail_once(reclaimer: Reclaimer, request: bytes) -> bytes:
-        if not failed.is_set() and reclaimer._parts.alarms.no_space:
+        if not failed.is_set() and reclaimer._alarms.no_space:
             failed.set()
             raise NoLeader
         return await defragment(reclaimer, request)

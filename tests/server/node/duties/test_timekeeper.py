@@ -3,6 +3,8 @@
 import pytest
 import trio
 
+from trioetcd.actors.backend.backend import Backend
+from trioetcd.actors.backend.engine import MemoryEngine
 from trioetcd.actors.mvcc.revision_times import RevisionTimes, UnknownTime
 from trioetcd.actors.raft.status import RaftStatus
 from trioetcd.actors.raft.types import Role
@@ -17,7 +19,9 @@ async def test_a_deposed_leader_doubts_its_last_two_election_timeouts(autojump_c
     status = RaftStatus(1, term=2, leader=1, role=Role.LEADER, leading_term=2)
     times = RevisionTimes(trio.current_time, trio.current_time, 1)
     wait = trio.lowlevel.checkpoint
-    timekeeper = Timekeeper(times, status, lambda: 0, wait, wait, 0.1, ELECTION_TIMEOUT)
+    timekeeper = Timekeeper(
+        times, status, Backend(MemoryEngine()), wait, wait, 0.1, ELECTION_TIMEOUT
+    )
     async with background_tasks() as tasks:
         await tasks.start(timekeeper.run)
         times.note(1, 7)
@@ -42,7 +46,9 @@ async def test_a_leader_that_has_handed_over_doubts_nothing(autojump_clock):
     status = RaftStatus(1, term=2, leader=1, role=Role.LEADER, leading_term=2)
     times = RevisionTimes(trio.current_time, trio.current_time, 1)
     wait = trio.lowlevel.checkpoint
-    timekeeper = Timekeeper(times, status, lambda: 0, wait, wait, 0.1, ELECTION_TIMEOUT)
+    timekeeper = Timekeeper(
+        times, status, Backend(MemoryEngine()), wait, wait, 0.1, ELECTION_TIMEOUT
+    )
     async with background_tasks() as tasks:
         await tasks.start(timekeeper.run)
         await trio.sleep(100)

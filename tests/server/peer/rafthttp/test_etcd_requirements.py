@@ -233,7 +233,7 @@ async def test_a_snapshot_from_etcd_keeps_the_members_and_the_downgrade(
 
         monkeypatch.setattr(parts.rows.engine, "keep", lambda engine, _: kept.append(engine))
         room = parts.disk_space.lack_of_room
-        files = SnapshotFiles(parts.disk, "/received", parts.rows, InlineExecutor(), room)
+        files = SnapshotFiles(parts.seams.disk, "/received", parts.rows, InlineExecutor(), room)
         await files.receive(body())
         assert downgrade_target(kept[0].get(CLUSTER, DOWNGRADE_KEY)) == "3.5.0"
         for bucket in (MEMBERS, CLUSTER):

@@ -20,6 +20,7 @@ from trioetcd.actors.kernel import ActorStopped
 from trioetcd.actors.mvcc.store import Store
 from trioetcd.actors.raft.status import RaftStatus
 from trioetcd.server.api.pipeline.proposals import Proposals
+from trioetcd.server.config.node_settings import CompactionSettings
 from trioetcd.wire.errors import Compacted, EtcdError
 from trioetcd.wire.pb import etcdserverpb
 from trioetcd.wire.support.log import Log
@@ -97,6 +98,15 @@ class ByCount:
 
     def done(self, revision: int, now: float) -> None:
         self._last = revision
+
+
+def policy_for(settings: CompactionSettings) -> Policy | None:
+    """A new policy that begins at this time; None if automatic compaction is off."""
+    if not settings.retention:
+        return None
+    if settings.by_revision:
+        return ByCount(int(settings.retention))
+    return ByAge(settings.retention, trio.current_time())
 
 
 @dataclass(eq=False)

@@ -16,7 +16,6 @@ import struct
 from collections.abc import Awaitable, Callable
 from dataclasses import dataclass
 from functools import partial
-from typing import Protocol
 
 import trio
 
@@ -31,7 +30,6 @@ from trioetcd.actors.raft.types import NodeID
 from trioetcd.actors.snapshot.actor import Snapshotter
 from trioetcd.actors.wal.writer import LogWriter
 from trioetcd.server.api.pipeline.admission import Gate, StorageQuota
-from trioetcd.server.api.pipeline.dispatcher import ProposalsDispatcher
 from trioetcd.server.api.pipeline.proposals import Proposals
 from trioetcd.server.healing.identity import IdentityFile
 from trioetcd.server.peer.links import Links
@@ -78,8 +76,9 @@ class Monitor:
         self.inbox.notify(DecisionChanged())
 
 
-class Parts(Protocol):
-    """The parts of a member that the monitor uses."""
+@dataclass(frozen=True, kw_only=True)
+class MonitorParts:
+    """All that the monitor may touch; each restart of the actor gets the same parts."""
 
     member_id: NodeID
     monitor: Monitor
@@ -88,7 +87,7 @@ class Parts(Protocol):
     proposals: Proposals
     raft: RaftActor
     gate: Gate
-    dispatcher: ProposalsDispatcher
+    give_up_proposals: Callable[[], None]
     quota: StorageQuota
     links: Links
     membership: Membership
@@ -101,12 +100,9 @@ class Parts(Protocol):
     revision_times: RevisionTimes
     log: Log
 
-    @property
-    def is_replica(self) -> bool: ...
-
 
 async def run_monitor(
-    parts: Parts, *, task_status: trio.TaskStatus[Monitor] = trio.TASK_STATUS_IGNORED
+    parts: MonitorParts, *, task_status: trio.TaskStatus[Monitor] = trio.TASK_STATUS_IGNORED
 ) -> None:
     with parts.monitor.inbox:
         async with trio.open_nursery() as nursery:
@@ -114,13 +110,12 @@ async def run_monitor(
             await parts.monitor.inbox.serve(_Monitor(parts, nursery))
 
 
-async def answer_report(parts: Parts, request: bytes) -> bytes:
+async def answer_report(member_id: NodeID, space: DiskSpace, request: bytes) -> bytes:
     """The RPC: record another member's report, and respond with this member's."""
-    space = parts.disk_space
     space.heard(*_decode(request))
     space.check()
     await trio.lowlevel.checkpoint()
-    return _encode(parts.member_id, space.policy.report)
+    return _encode(member_id, space.policy.report)
 
 
 async def change_no_space(proposals: Proposals, member: int, is_raised: bool, log: Log) -> bool:
@@ -139,7 +134,7 @@ async def change_no_space(proposals: Proposals, member: int, is_raised: bool, lo
 class _Monitor:
     """The running actor."""
 
-    def __init__(self, parts: Parts, nursery: trio.Nursery) -> None:
+    def __init__(self, parts: MonitorParts, nursery: trio.Nursery) -> None:
         self._parts = parts
         self._space = parts.disk_space
         self._log = parts.log
@@ -160,7 +155,7 @@ class _Monitor:
             parts.backend.check_size()
             self._save_identity()
         self._update_aside(decision)
-        if decision.alarm is not None and not parts.is_replica:
+        if decision.alarm is not None and not parts.membership.is_replica(parts.member_id):
             self._start(self._update_disk_alarm)
         if decision.asks_peers:
             self.deadline = min(self.deadline, now + CHECK_SECONDS)
@@ -206,7 +201,7 @@ class _Monitor:
         parts.gate.update_aside(is_aside)
         if is_aside:
             parts.monitor.steps_aside += 1
-            parts.dispatcher.pending.give_up()
+            parts.give_up_proposals()
             text = (
                 "the disk is nearly full; this member stops writing and refuses clients until "
                 "disk space is freed"

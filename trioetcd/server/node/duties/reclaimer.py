@@ -10,7 +10,7 @@ import struct
 from collections import Counter
 from collections.abc import Mapping
 from enum import Enum, auto
-from typing import NamedTuple, Protocol
+from typing import NamedTuple
 
 import trio
 
@@ -112,24 +112,6 @@ def _ends_fullness(database: DatabaseSize) -> bool:
     return is_full and database.in_use <= FULL_SHARE * database.quota
 
 
-class Parts(Protocol):
-    """The parts of a member that the reclaimer uses."""
-
-    member_id: NodeID
-    store: Store
-    backend: BackendActor
-    quota: StorageQuota
-    gate: Gate
-    disk_space: DiskSpace
-    old_revisions: OldRevisionMeter
-    revision_times: RevisionTimes
-    membership: Membership
-    alarms: Alarms
-    proposals: Proposals
-    links: Links
-    log: Log
-
-
 class _Step(Enum):
     """The outcome of trying one way to free space."""
 
@@ -141,9 +123,35 @@ class _Step(Enum):
 class Reclaimer:
     """Every member answers the leader's RPCs; `run` is the duty."""
 
-    def __init__(self, parts: Parts) -> None:
-        self._parts = parts
-        self._log = parts.log
+    def __init__(
+        self,
+        member_id: NodeID,
+        store: Store,
+        backend: BackendActor,
+        quota: StorageQuota,
+        gate: Gate,
+        disk_space: DiskSpace,
+        old_revisions: OldRevisionMeter,
+        revision_times: RevisionTimes,
+        membership: Membership,
+        alarms: Alarms,
+        proposals: Proposals,
+        links: Links,
+        log: Log,
+    ) -> None:
+        self._member_id = member_id
+        self._store = store
+        self._backend = backend
+        self._quota = quota
+        self._gate = gate
+        self._disk_space = disk_space
+        self._old_revisions = old_revisions
+        self._revision_times = revision_times
+        self._membership = membership
+        self._alarms = alarms
+        self._proposals = proposals
+        self._links = links
+        self._log = log
         self._failed_at: dict[NodeID, float] = {}  # of defragmentations
         # The last measurement: when, at which compaction, and with how many bytes in use.
         self._measured: tuple[float, int, int, OldRevisions] | None = None
@@ -153,7 +161,7 @@ class Reclaimer:
         self.actions = Counter(dict.fromkeys(ACTIONS, 0))
 
     async def run(self, term: int) -> None:
-        rows, seen, skipped = self._parts.backend.backend, -1, 0
+        rows, seen, skipped = self._backend.backend, -1, 0
         while True:
             await trio.sleep(ROUND_SECONDS)
             if rows.applied_index == seen and skipped < IDLE_ROUNDS:
@@ -168,10 +176,9 @@ class Reclaimer:
 
     async def _round(self) -> None:
         """Take the next action.  Raises EtcdError."""
-        parts = self._parts
-        if parts.links.etcd_members or parts.alarms.corrupt:
+        if self._links.etcd_members or self._alarms.corrupt:
             self._cannot(
-                "a member runs etcd" if parts.links.etcd_members else "a CORRUPT alarm is active"
+                "a member runs etcd" if self._links.etcd_members else "a CORRUPT alarm is active"
             )
             return
         states = await self._ask_members()
@@ -179,7 +186,7 @@ class Reclaimer:
         if not any(one.database.is_above(FULL_SHARE) for one in states.values() if one.is_current):
             await self._disarm(states)
         self._is_reclaiming |= is_tight
-        is_compacting = states[parts.member_id].compacted < parts.store.compact_revision
+        is_compacting = states[self._member_id].compacted < self._store.compact_revision
         if self._is_reclaiming and not is_compacting:
             step = await self._compact(states)
             if step is _Step.NO_HELP:
@@ -196,13 +203,12 @@ class Reclaimer:
 
     async def _compact(self, states: Mapping[NodeID, MemberState]) -> _Step:
         """Compact if that helps."""
-        parts = self._parts
-        compacted = parts.store.compact_revision
+        compacted = self._store.compact_revision
         database = fullest(states, compacted)
         if database is None:
             return _Step.NO_HELP
         old = await self._measure(database)
-        if parts.store.compact_revision != compacted:
+        if self._store.compact_revision != compacted:
             return _Step.WAITING  # a client has compacted meanwhile, which may be enough
         if not database.is_filled_by_history(old.share):
             self._cannot("live keys fill the database; `trioetcd ctl doctor` names the largest")
@@ -214,7 +220,7 @@ class Reclaimer:
             return _Step.NO_HELP
         fields = {"size_in_use_bytes": database.in_use, "quota_bytes": database.quota}
         if not await compact(
-            revision, "reclaim", fields, parts.proposals, self._log, retry_seconds=ROUND_SECONDS
+            revision, "reclaim", fields, self._proposals, self._log, retry_seconds=ROUND_SECONDS
         ):
             return _Step.NO_HELP
         self.actions["compaction"] += 1
@@ -222,25 +228,25 @@ class Reclaimer:
 
     async def _measure(self, database: DatabaseSize) -> OldRevisions:
         """Measuring reads every row, so a result serves until the database has changed enough."""
-        now, compacted = trio.current_time(), self._parts.store.compact_revision
+        now, compacted = trio.current_time(), self._store.compact_revision
         if self._measured is not None:
             at, compacted_then, in_use, old = self._measured
             is_alike = abs(database.in_use - in_use) < STEP_SHARE * database.quota
             if is_alike and compacted == compacted_then and now - at < REMEASURE_SECONDS:
                 return old
-        old = await self._parts.old_revisions.measure()
+        old = await self._old_revisions.measure()
         self._measured = trio.current_time(), compacted, database.in_use, old
         return old
 
     async def _defragment(self, states: Mapping[NodeID, MemberState]) -> _Step:
         """Defragment the next member that it helps."""
-        now, own = trio.current_time(), self._parts.member_id
+        now, own = trio.current_time(), self._member_id
         if any(one.is_current and one.compacted < states[own].compacted for one in states.values()):
             self._lagging_rounds += 1
             if self._lagging_rounds <= LAGGING_ROUNDS:
                 return _Step.WAITING  # so that the leader is last, and none is defragmented twice
         self._lagging_rounds = 0
-        pause = ALARMED_RETRY_SECONDS if self._parts.alarms.no_space else RETRY_SECONDS
+        pause = ALARMED_RETRY_SECONDS if self._alarms.no_space else RETRY_SECONDS
         for member in to_defragment(states, own):
             if now - self._failed_at.get(member, -math.inf) >= pause:
                 await self._defragment_member(member, states[member])
@@ -256,10 +262,10 @@ class Reclaimer:
             size_in_use_bytes=state.in_use,
         )
         try:
-            if member == self._parts.member_id:
+            if member == self._member_id:
                 await self.defragment(b"")
             else:
-                await self._parts.links.call_connected(member, DEFRAGMENT, b"", DEFRAGMENT_SECONDS)
+                await self._links.call_connected(member, DEFRAGMENT, b"", DEFRAGMENT_SECONDS)
         except EtcdError as error:
             self._failed_at[member] = trio.current_time()
             log.warning("failed auto reclaim defragmentation", error=str(error))
@@ -269,12 +275,11 @@ class Reclaimer:
 
     async def _disarm(self, states: Mapping[NodeID, MemberState]) -> None:
         """Disarm the quota's alarms.  A member that is down raises its own again if it has to."""
-        parts = self._parts
-        for member in parts.alarms.members(NOSPACE):
-            is_silent = member not in states and parts.links.channel(member) is not None
+        for member in self._alarms.members(NOSPACE):
+            is_silent = member not in states and self._links.channel(member) is not None
             if member == DISKS or is_silent:
                 continue
-            if await change_no_space(parts.proposals, member, False, self._log):
+            if await change_no_space(self._proposals, member, False, self._log):
                 self.actions["disarm"] += 1
                 self._log.info("auto reclaim has disarmed NOSPACE", member_id=f"{member:x}")
 
@@ -282,14 +287,13 @@ class Reclaimer:
 
     async def _ask_members(self) -> dict[NodeID, MemberState]:
         """The states of this member and of those that respond."""
-        parts = self._parts
-        others = parts.membership.peers_of(parts.member_id)
+        others = self._membership.peers_of(self._member_id)
         states = await ask_all(others, self._state_of, ignoring=(EtcdError, struct.error))
-        return {**states, parts.member_id: await self._own_state()}
+        return {**states, self._member_id: await self._own_state()}
 
     async def _state_of(self, member: NodeID) -> MemberState:
         """Raises EtcdError or struct.error if the member is down, or runs etcd."""
-        links = self._parts.links
+        links = self._links
         response = await links.call_connected(member, DATABASE_SIZE, b"", links.timeouts.request)
         return MemberState(*_STATE.unpack_from(response))
 
@@ -299,29 +303,29 @@ class Reclaimer:
 
     async def defragment(self, request: bytes) -> bytes:
         """The RPC DEFRAGMENT."""
-        await self._parts.backend.defragment()
+        await self._backend.defragment()
         return b""
 
     async def _own_state(self) -> MemberState:
         """Raises MemberDamaged."""
         await trio.lowlevel.checkpoint()
-        parts, backend = self._parts, self._parts.backend
+        backend = self._backend
         engine, in_use = backend.backend.engine, backend.backend.engine.size_in_use()
         try:
-            old_revision = parts.revision_times.ago(KEPT_SECONDS).revision
+            old_revision = self._revision_times.ago(KEPT_SECONDS).revision
         except UnknownTime:
             old_revision = 0
         try:  # from the file, like the sizes
             compaction = engine.get(META, FINISHED_COMPACTION)
         except DatabaseDamaged as error:
-            raise parts.gate.unreadable_row() from error
+            raise self._gate.unreadable_row() from error
         return MemberState(
             engine.size(),
             in_use,
-            max(parts.quota.limit_bytes, 0),
+            max(self._quota.limit_bytes, 0),
             parse_row_key(compaction)[0] if compaction else 0,
             old_revision,
             backend.is_defragmenting,
-            not parts.disk_space.lack_of_room("a defragmentation", in_use),
-            not (backend.damage or parts.disk_space.decision.is_aside),
+            not self._disk_space.lack_of_room("a defragmentation", in_use),
+            not (backend.damage or self._disk_space.decision.is_aside),
         )

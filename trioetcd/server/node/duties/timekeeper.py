@@ -12,6 +12,7 @@ from dataclasses import dataclass
 
 import trio
 
+from trioetcd.actors.backend.backend import Backend
 from trioetcd.actors.kernel import ActorStopped
 from trioetcd.actors.mvcc.revision_times import RevisionTimes
 from trioetcd.actors.raft.status import RaftStatus
@@ -27,7 +28,7 @@ ALONE_SECONDS = 20.0  # between the looks of the only voter
 class Timekeeper:
     times: RevisionTimes
     status: RaftStatus
-    applied_index: Callable[[], int]
+    rows: Backend
     wait_leader: Callable[[], Awaitable[None]]
     wait_current: Callable[[], Awaitable[None]]  # raises EtcdError
     heartbeat_interval: float
@@ -47,7 +48,7 @@ class Timekeeper:
                 with suppress(EtcdError, ActorStopped):
                     await self.wait_leader()  # else every read would log its timeout
                     await self.confirm()
-            elif self.applied_index() >= commit:
+            elif self.rows.applied_index >= commit:
                 if seen_at > times.confirmed:  # a deposed leader has not heard of another yet
                     times.confirm(seen_at)
                     self._led_term = led_term
