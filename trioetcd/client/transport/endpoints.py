@@ -279,46 +279,10 @@ class Endpoints:
         """
         if self.lifetime.is_foreign:
             self.lifetime.require_own_process()
-        retries: _RetryState | None = None
-        quick_turns = 0 if call_kind is LOCAL else self._turns_per_round
-        is_sent = False  # an attempt is under way that a server may have seen
-        failure: EtcdError | None = None  # of the last attempt
         if self.prefix:
             request = with_prefix(self.prefix, path, request)
         try:
-            with _NO_LIMIT if self.timeout == inf else trio.move_on_after(self.timeout):
-                metadata = given or ()
-                if given is None and self._credentials is not None:
-                    metadata = await self.metadata()
-                while True:
-                    try:
-                        endpoint = self._ready_endpoint() or await self._first_reached()
-                        channel = endpoint.channel
-                        fields = HAS_LEADER + metadata if quick_turns > 0 else metadata
-                        connection = channel.free_connection() or await channel.usable_connection()
-                        is_sent = True
-                        answer = endpoint.call(
-                            connection, path, request, fields, call_kind is not LOCAL
-                        )
-                        return self.decode(kind, await answer)
-                    except EtcdError as error:
-                        await checkpoint_if_late()  # see `Channel._unary`
-                        is_sent, failure = False, error
-                        if self.passes_over(error):
-                            continue
-                        # The count falls below zero in the second round, whose turns wait.
-                        has_turns_left = quick_turns > 1 - self._turns_per_round
-                        if isinstance(error, NoLeader) and has_turns_left:
-                            quick_turns -= 1
-                            continue
-                        retries = retries or _RetryState(self, call_kind is WRITE)
-                        if given is None and isinstance(error, STALE):
-                            metadata = await retries.next_token(error, metadata)
-                        elif given is None and not metadata and isinstance(error, PermissionDenied):
-                            metadata = await self._first_token(error)
-                        else:
-                            await retries.next_try(error)
-            raise CallTimeout(maybe_sent=is_sent) from failure
+            return await self._retry(_UnaryCall(self, path, request, kind, call_kind, given))
         except EtcdError as error:
             fate = fate_of_write(error) if call_kind is WRITE else error
             self.advise(fate)
@@ -346,21 +310,23 @@ class Endpoints:
 
     async def repeated[T](self, attempt: Callable[[], Awaitable[T]]) -> T:
         """Give an exchange on a stream the retries and the timeout of a read.  Raises EtcdError."""
-        retries: _RetryState | None = None
-        failure: EtcdError | None = None  # of the last attempt
         try:
-            with self.time_limit():
-                while True:
-                    try:
-                        return await attempt()
-                    except EtcdError as error:
-                        failure = error
-                        retries = retries or _RetryState(self, is_write=False)
-                        await retries.next_try(error)
+            return await self._retry(_StreamExchange(self, attempt))
         except CallTimeout as timeout:
-            if timeout is failure:
-                raise
-            raise timeout from failure
+            self.advise(timeout)
+            raise
+
+    async def _retry[T](self, operation: _Operation[T]) -> T:
+        """Make attempts until one succeeds, the operation gives up, or `timeout` has passed."""
+        failure: EtcdError | None = None  # of the last attempt
+        with _NO_LIMIT if self.timeout == inf else trio.move_on_after(self.timeout):
+            while True:
+                try:
+                    return await operation.attempt()
+                except EtcdError as error:
+                    failure = error
+                    await operation.prepare_retry(error)
+        raise CallTimeout(maybe_sent=operation.maybe_sent) from failure
 
     async def _ask[A: Message](
         self, path: str, request: bytes, kind: Kind[A], metadata: Headers
@@ -450,6 +416,92 @@ class Endpoints:
                 except EtcdError as error:
                     if not self.passes_over(error):
                         raise
+
+
+class _Operation[T](Protocol):
+    """What `Endpoints._retry` repeats."""
+
+    maybe_sent: bool  # a server may have seen an attempt that is still under way
+
+    def attempt(self) -> Awaitable[T]: ...
+
+    async def prepare_retry(self, error: EtcdError) -> None:
+        """Return when the attempt after `error` may begin.  Raises EtcdError if there is none."""
+
+
+class _UnaryCall[A: Message]:
+    """The attempts of `Endpoints.call`."""
+
+    def __init__(
+        self,
+        endpoints: Endpoints,
+        path: str,
+        request: bytes,
+        kind: Kind[A],
+        call_kind: CallKind,
+        given: Headers | None,
+    ) -> None:
+        self.maybe_sent = False
+        self._endpoints = endpoints
+        self._path, self._request, self._kind, self._call_kind = path, request, kind, call_kind
+        self._renews_token = given is None
+        needs_login = given is None and endpoints._credentials is not None
+        self._metadata = None if needs_login else given or ()  # None until the login has succeeded
+        # While it is positive, attempts have the `hasleader` header.
+        self._quick_turns = 0 if call_kind is LOCAL else endpoints._turns_per_round
+        self._retries: _RetryState | None = None  # its time runs from the first failure that counts
+
+    async def attempt(self) -> A:
+        endpoints = self._endpoints
+        if self._metadata is None:
+            self._metadata = await endpoints.metadata()
+        fields = HAS_LEADER + self._metadata if self._quick_turns > 0 else self._metadata
+        try:
+            endpoint = endpoints._ready_endpoint() or await endpoints._first_reached()
+            channel = endpoint.channel
+            connection = channel.free_connection() or await channel.usable_connection()
+            self.maybe_sent = True
+            needs_majority = self._call_kind is not LOCAL
+            answer = endpoint.call(connection, self._path, self._request, fields, needs_majority)
+            return endpoints.decode(self._kind, await answer)
+        except EtcdError:
+            await checkpoint_if_late()  # see `Channel._unary`
+            self.maybe_sent = False
+            raise
+
+    async def prepare_retry(self, error: EtcdError) -> None:
+        endpoints, metadata = self._endpoints, self._metadata
+        if metadata is None:  # the login has had its own retries
+            raise error
+        if endpoints.passes_over(error):
+            return
+        # The count falls below zero in the second round, whose turns wait.
+        has_turns_left = self._quick_turns > 1 - endpoints._turns_per_round
+        if isinstance(error, NoLeader) and has_turns_left:
+            self._quick_turns -= 1
+            return
+        self._retries = self._retries or _RetryState(endpoints, self._call_kind is WRITE)
+        if self._renews_token and isinstance(error, STALE):
+            self._metadata = await self._retries.next_token(error, metadata)
+        elif self._renews_token and not metadata and isinstance(error, PermissionDenied):
+            self._metadata = await endpoints._first_token(error)
+        else:
+            await self._retries.next_try(error)
+
+
+class _StreamExchange[T]:
+    """The attempts of `Endpoints.repeated`, each of which chooses its endpoint and its token."""
+
+    maybe_sent = True
+
+    def __init__(self, endpoints: Endpoints, attempt: Callable[[], Awaitable[T]]) -> None:
+        self.attempt = attempt
+        self._endpoints = endpoints
+        self._retries: _RetryState | None = None
+
+    async def prepare_retry(self, error: EtcdError) -> None:
+        self._retries = self._retries or _RetryState(self._endpoints, is_write=False)
+        await self._retries.next_try(error)
 
 
 class _RetryState:
