@@ -4,7 +4,7 @@ from contextlib import suppress
 
 import pytest
 
-from tests.client.recipes.queue.conftest import both_kinds, crash, drain, fail, finish
+from tests.client.recipes.queue.conftest import both_kinds, crash, drain, fail, finish, go_key
 from trioetcd.client import NotAcquired
 from trioetcd.client.recipes.causes import CRASHED, ERROR_CHARACTERS
 from trioetcd.client.recipes.queue.protocol.keys import ATTEMPT, CLAIMS, Attempt
@@ -62,7 +62,7 @@ async def test_an_item_without_room_for_its_error_is_delayed_as_usual(local, aut
     for spare in range(0, 4000, 500):
         queue = local.queue("jobs", retry_delay=60)
         with suppress(RequestTooLarge):
-            await queue.put(b"." * ((3 << 19) - spare))
+            await local.put(go_key(1), b"." * ((3 << 19) - spare))  # `put` leaves more space
             await fail_with(queue, "." * ERROR_CHARACTERS)
             assert (await queue.status()).delayed == 1
             outcomes.add((await local.count_prefix("jobs/~retry-"), any(await errors(local))))

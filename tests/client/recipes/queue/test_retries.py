@@ -1,6 +1,5 @@
 """Failed items of queues: delays, attempt numbers, dead letters, and the cost of long queues."""
 
-from contextlib import suppress
 from datetime import timedelta
 from itertools import pairwise
 
@@ -13,7 +12,7 @@ from trioetcd.actors.mvcc.index import KeyIndex
 from trioetcd.client import NotAcquired
 from trioetcd.client.recipes.queue import search
 from trioetcd.client.recipes.queue.protocol.keys import claim_key
-from trioetcd.wire.errors import RequestTooLarge, Status
+from trioetcd.wire.errors import Status
 from trioetcd.wire.support.tasks import background_tasks
 
 
@@ -164,19 +163,6 @@ async def test_a_claim_without_a_response_costs_no_attempt(local, autojump_clock
 
     monkeypatch.setattr(local, "txn", txn)
     assert (await finish(queue, wait=0)).attempt == 1
-
-
-@pytest.mark.slow
-async def test_the_largest_item_that_fits_is_retried_and_blocks_no_other(local, autojump_clock):
-    queue, size = local.queue("jobs"), 3 << 19
-    while not await queue.length():
-        size -= 64
-        with suppress(RequestTooLarge):
-            await queue.put(bytes(size))
-    await queue.put("good")
-    await fail(queue)
-    assert (await finish(queue)).text == "good"
-    assert (await finish(queue)).attempt == 2
 
 
 @pytest.mark.slow

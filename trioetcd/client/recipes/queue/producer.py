@@ -11,6 +11,7 @@ from trioetcd.client.base import BaseClient
 from trioetcd.client.durations import stored_seconds
 from trioetcd.client.recipes.clock import wall_clock
 from trioetcd.client.recipes.queue.ids import digest_of, look_up
+from trioetcd.client.recipes.queue.protocol.headroom import padding
 from trioetcd.client.recipes.queue.protocol.keys import (
     LOWEST,
     MICROSECONDS,
@@ -28,7 +29,7 @@ from trioetcd.client.recipes.queue.protocol.selection import BATCH_BYTES
 from trioetcd.client.txn import Condition, Operation, delete, get, get_prefix, key, put, txn
 from trioetcd.client.value_stream import Progress
 from trioetcd.client.values import Data, KeyValue, Value, prefix_end, value_bytes
-from trioetcd.wire.errors import EtcdError, RequestTooLarge
+from trioetcd.wire.errors import EtcdError
 from trioetcd.wire.grpc.client.failures import Fate, classify
 
 if TYPE_CHECKING:
@@ -128,22 +129,21 @@ class Producer:
         return list(map(self._keys.guard, priorities))
 
     async def _write_with_reserve(self, when: list[Condition], then: list[Operation]) -> bool:
-        """Do without the reserve if the value fills the request."""
-        try:
-            return (await self._client.txn(when, [*then, keep_reserve(self._keys)])).succeeded
-        except RequestTooLarge:
-            return (await self._client.txn(when, then)).succeeded
+        return (await self._client.txn(when, [*then, keep_reserve(self._keys)])).succeeded
 
     async def _plan(self, items: Sequence[NewItem]) -> tuple[list[Condition], list[Operation]]:
         """Return the conditions that the items are new, and the writes that add them."""
         keys, when, then = self._keys, [], []
         numbers = {one: await self._next_number(one) for one in {item.priority for item in items}}
         self._memory.has_responded, now = True, wall_clock()
+        largest = max(items, key=lambda item: len(item.value))
         for item in items:
             item_key = self._new_key(item, numbers[item.priority], now)
             if item.delay:
                 item_key = keys.retry_key(item_key, item.priority, 0, now + item.delay)
             then.append(put(item_key, item.value))
+            if item is largest and not item.letter:  # a requeued item has fitted into its letter
+                when += padding(keys, self._client._endpoints.prefix, item_key, item.value)
             if item.digest:
                 when += await self._is_unused(item.digest)
                 then.append(put(keys.ids + item.digest, item_key.removeprefix(keys.items)))

@@ -312,6 +312,8 @@ class Queue(_Queue):
 
         Raises:
             MaybeApplied: no server responded, and the item may or may not have been added.
+            RequestTooLarge: the value is too close to the server's request limit to become a dead
+                letter.  Stay about 3 KB below the limit.
         """
         with self._explained():
             return await self._producer.put([new_item(value, 0, delay, id, remember)])

@@ -14,6 +14,7 @@ from trioetcd.client.recipes.queue.protocol.keys import (
 from trioetcd.client.values import KeyValue
 
 FOREIGN = "this key was not written by a worker"
+SHORT_ERROR_BYTES = 500  # of an error as JSON, for which the put of an item has left space
 
 
 @dataclass(frozen=True, slots=True)
@@ -38,6 +39,14 @@ class DeadLetter:
 def encode_letter(value: bytes, priority: int, last: Attempt, time: float) -> bytes:
     header = {"attempts": last.number, "error": last.fatal_error, "priority": priority}
     return json.dumps({**header, "time": round(time, 3)}).encode() + b"\n" + value
+
+
+def shortened(error: str) -> str:
+    """The beginning of an error that fits into the letter of any item.  JSON's escapes count."""
+    error = error[:SHORT_ERROR_BYTES]
+    while len(json.dumps(error)) > SHORT_ERROR_BYTES:
+        error = error[:-1]
+    return error
 
 
 def decode_letter(keys: QueueKeys, kv: KeyValue) -> DeadLetter:

@@ -89,4 +89,9 @@ def _advice(error: EtcdError, keys: QueueKeys, namespace: bytes) -> str:
             "Workers free space as they finish items.  If they are refused too, raise the quota "
             "with `trioetcd ctl quota set`, or remove a few items with the queue's `get`."
         )
+    if is_too_large(error):
+        return (
+            "An item must be about 3 KB below the server's --max-request-bytes, so that it can "
+            "become a dead letter.  Store large data elsewhere, and put its name into the queue."
+        )
     return ""

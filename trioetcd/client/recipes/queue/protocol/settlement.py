@@ -26,7 +26,7 @@ from enum import Enum, auto
 from zlib import crc32
 
 from trioetcd.client.errors import shown
-from trioetcd.client.recipes.queue.protocol.dead_letters import encode_letter
+from trioetcd.client.recipes.queue.protocol.dead_letters import encode_letter, shortened
 from trioetcd.client.recipes.queue.protocol.keys import CLAIMS, Attempt, attempt_key, claim_key
 from trioetcd.client.recipes.queue.protocol.outcomes import Effects, Notice, Outcome, Reserve
 from trioetcd.client.recipes.queue.protocol.refusals import is_too_large
@@ -37,6 +37,7 @@ from trioetcd.client.values import KeyValue
 from trioetcd.wire.errors import EtcdError, NoSpace, PermissionDenied
 
 REFUSED_LETTER_SECONDS = 1.0  # at least, until a refused dead letter is written again
+OVERSIZED_LETTER_SECONDS = 60.0  # the same if it was too large, since each try sends the value
 READ_BATCH = 16  # failed items in one response; each may have more than a megabyte
 KEPT_ERRORS = 20  # of delayed items, beyond which no error is added; every view has to read them
 
@@ -178,6 +179,12 @@ class Placement(Outcome):
         if (attempt := self.failure.attempt).error:
             self.failure = self.failure._replace(attempt=attempt._replace(error=""))
             return True
+        if (
+            is_too_large(refusal)
+            and (error := shortened(attempt.fatal_error)) != attempt.fatal_error
+        ):
+            self.failure = self.failure._replace(attempt=attempt._replace(fatal_error=error))
+            return True
         refused, has_next = self._place, super().shrink(refusal, now)
         if refused is not Place.RECORD and self._place is Place.RECORD:
             self._stay_after(refusal, now)
@@ -187,10 +194,9 @@ class Placement(Outcome):
 
     def _stay_after(self, refusal: EtcdError, now: float) -> None:
         attempt, self.refusal = self.failure.attempt, refusal
-        if is_too_large(refusal):  # it can never become a dead letter, so its job is retried
-            attempt = attempt._replace(fatal_error="", is_final=False, error=attempt.fatal_error)
-        elif attempt.fatal_error:
-            attempt = attempt._replace(due=max(attempt.due, now + REFUSED_LETTER_SECONDS))
+        if attempt.fatal_error:
+            seconds = OVERSIZED_LETTER_SECONDS if is_too_large(refusal) else REFUSED_LETTER_SECONDS
+            attempt = attempt._replace(due=max(attempt.due, now + seconds))
         self.failure = self.failure._replace(attempt=attempt)
 
     def effects(self, result: Txn) -> Effects:
@@ -207,6 +213,11 @@ class Placement(Outcome):
                 f"an item of the queue {shown(self.keys.name)!r} has failed {how}, "
                 f"and was moved to the dead letter key {shown(self._letter_key)!r}: "
                 f"{attempt.fatal_error}"
+            )
+        if self.refusal and is_too_large(self.refusal) and attempt.fatal_error:
+            return Notice(
+                f"the failed item {item!r} is too large to become a dead letter, and stays queued "
+                "without running again.  Raise --max-request-bytes, or delete that key"
             )
         if self.refusal and is_too_large(self.refusal):
             return Notice(f"the failed item {item!r} is too large to move, and stays queued")
