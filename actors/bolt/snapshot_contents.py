@@ -79,7 +79,8 @@ def _by_name(rows: Iterable[Row]) -> list[Row]:
 
     A running member has all of them in memory anyway.
     """
-    return sorted((name_of(row), row[1]) for row in rows)
+    checked = list(rows)  # damage is raised after the last row, and must not be parsed before
+    return sorted((name_of(row), row[1]) for row in checked)
 
 
 def rows_for_new_cluster(

@@ -9,7 +9,9 @@ write and to read than the first pass does, and it needs disk space.
 Trees are built bottom-up.  Rows fill a leaf.  A full leaf gets the next page number, and its first
 key goes to the branch above it, which fills in turn.  Only one page per level is in memory.
 
-The rows come from the caller; nothing here does I/O.
+The rows come from the caller; nothing here does I/O.  A database compares a bucket's checksum after
+the last row, so both passes read every bucket to its end.  The page that lists the buckets is the
+file's last, so a file whose rows have raised an error is never complete.
 Source: bbolt node.go (split, spill), bucket.go (inlineable).
 """
 
@@ -34,6 +36,7 @@ from trioetcd.actors.bolt.pages import (
     encode_leaf,
     encode_meta,
 )
+from trioetcd.wire.support.invariant import invariant
 
 PAGE_CAPACITY = PAGE_BYTES - HEADER.size
 INLINE_BYTES = PAGE_BYTES // 4 - HEADER.size  # largest bucket that is kept in its row
@@ -148,6 +151,9 @@ def _cut(leaves: Iterator[array[int]], rows: Iterable[Row]) -> Iterator[Leaf]:
         key, value = found[0] if found else (b"", b"")
         # Only the size of a lone row matters: several are in one page.
         yield key, ELEMENT_BYTES + len(key) + len(value), found
+    # Only the end of the rows shows whether they were intact, and the counts stop just before it.
+    surplus = sum(1 for _ in rest)
+    invariant(not surplus, "both passes see the same rows", surplus=surplus)
 
 
 def _trees(

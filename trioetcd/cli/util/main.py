@@ -7,6 +7,7 @@ Source: etcd etcdutl/ctl.go.
 import sys
 from collections.abc import Sequence
 
+from trioetcd.actors.backend.errors import DatabaseDamaged
 from trioetcd.actors.wal.disk import RealDisk
 from trioetcd.cli import help_pages
 from trioetcd.cli.errors import CommandFailed, Exit
@@ -65,6 +66,8 @@ def _run(command: Command, arguments: Sequence[str], program: str) -> int:
         is_misused = error.status == Exit.BAD_ARGUMENTS
         hint = detached_value(command.flags, arguments) if is_misused else ""
         return _fail(with_hint(error.text, hint or hint_of(error)), error.status)
+    except DatabaseDamaged as error:  # since it was opened, and found intact
+        return _fail(str(error))
     except OSError as error:  # the disk is full or broken
         return _fail(f"{error.filename}: {reason(error)}" if error.filename else reason(error))
     return Exit.OK
