@@ -31,16 +31,68 @@ def test_a_value_is_the_text_as_typed(typed):
     [
         ("{}", "{}"),
         ("[]", "[]"),
-        ("[no, 16.10, 010, 12e45, -0]", '["no", 16.10, "010", "12e45", "-0"]'),
+        ("[no, Yes, off, y, none, 16.10]", '["no", "Yes", "off", "y", "none", 16.10]'),
+        (
+            "[1.2.3, 80:80, 2030-01-02, 5s, e5, _1]",
+            '["1.2.3", "80:80", "2030-01-02", "5s", "e5", "_1"]',
+        ),
+        ("[{010: a, False: b}]", '[{"010": "a", "False": "b"}]'),
         ("[1, '1', !!str 1, true, 'true', null]", '[1, "1", "1", true, "true", null]'),
         ("[{on: [é]}, {}]", '[{"on": ["é"]}, {}]'),
-        (f"[{'9' * 5000}]", f'["{"9" * 5000}"]'),
     ],
     ids=lambda text: text[:20],
 )
 def test_lists_and_empty_mappings_become_json(typed, stored):
     assert keys_of(f"{KEYS}  a: {typed}\n") == {"p/a": stored}
     json.loads(stored)
+
+
+@pytest.mark.parametrize(
+    "typed",
+    [
+        *("1e-05", "1.0e-05", "12e45", "1E+3", "010", "09", "-0", "+1", ".5", "5.", "1_000"),
+        *("0x1F", "0o17", "0b11", "-.inf", ".NaN", "NaN", "-Infinity", "9" * 5000),
+        *("False", "TRUE", "Null", "NULL", "~", ""),
+    ],
+    ids=lambda text: text[:9],
+)
+def test_in_a_list_a_lookalike_of_a_literal_needs_quotes(typed):
+    for start, stored in (("-", [typed]), ("- b: &name", [{"b": typed}])):
+        with pytest.raises(Mistake, match=r"^line 4: .*quotes"):
+            keys_of(f"{KEYS}  a:\n  {start} {typed}\n")
+        for text in (f"'{typed}'", f"!!str {typed}"):
+            assert json.loads(keys_of(f"{KEYS}  a:\n  {start} {text}\n")["p/a"]) == stored
+
+
+@pytest.mark.parametrize(
+    "typed",
+    ["1e-05", "1E+400", "-0", "16.10", "9" * 5000, "true", "null"],
+    ids=lambda text: text[:9],
+)
+def test_json_keeps_its_literals_as_typed(typed):
+    keys = keys_of(f'{{"prefix":"p/","keys":{{"a":{typed},"b":[{typed},{{"c":"{typed}"}}]}}}}')
+    assert keys == {"p/a": typed, "p/b": f'[{typed}, {{"c": "{typed}"}}]'}
+
+
+@pytest.mark.parametrize("is_escaped", [True, False])
+@pytest.mark.parametrize("encoding", ["utf-8", "utf-8-sig", "utf-16"])
+def test_json_keeps_every_character(is_escaped, encoding):
+    odd = "".join(map(chr, range(0x100))) + '\u2028 \u2029 \ufeff\uffff😀\\" ], {'
+    keys = {odd * 4: odd, "<<": [odd, {odd: []}], "empty": {}}
+    text = json.dumps({"prefix": "p/", "keys": keys}, ensure_ascii=is_escaped, indent="\t")
+    found = keys_of(text.replace("\n", "\r\n").encode(encoding))
+    assert json.loads(found.pop("p/<<")) == keys["<<"]
+    assert found == {f"p/{odd * 4}": odd, "p/empty": "{}"}
+
+
+@pytest.mark.parametrize("character", "\x85\u2028\u2029", ids=ascii)
+def test_yaml_needs_an_escape_for_an_unusual_line_break(character):
+    escape = f"\\u{ord(character):04X}"
+    for line in (f"a: b{character}  c", f'a: "b {character} c"', f"# note{character}  a: 1"):
+        with pytest.raises(Mistake, match=r"^line 3: ") as caught:
+            keys_of(f"{KEYS}  {line}\n")
+        assert escape in str(caught.value)
+    assert keys_of(f'{KEYS}  a: "b {escape} c"') == {"p/a": f"b {character} c"}
 
 
 @dataclass
@@ -63,7 +115,7 @@ class Config:
 def test_settings_read_what_the_file_says(prefix):
     keys = keys_of(
         f"prefix: {prefix}\nkeys:\n  db: &db {{port: 1, version: 16.10}}\n  copies: [*db]\n"
-        "  words: [no, 1.10, 1e3, true]\n  routes: {/a/b: no, on: yes}\n  empty: {}\n  limit:\n"
+        "  words: [no, 1.10, '1e3', true]\n  routes: {/a/b: no, on: yes}\n  empty: {}\n  limit:\n"
     )
     prefix = prefix.strip("'")
     values = {key.removeprefix(prefix): value.encode() for key, value in keys.items()}
@@ -168,6 +220,18 @@ LONG_NAME = f"  ? {'n' * 20_000}\n  : {{{', '.join(f'k{n}: 1' for n in range(900
             f"{KEYS}  a: {'[' * 5000}\n", 3, "too deeply", marks=pytest.mark.slow, id="deep"
         ),
         pytest.param(KEYS + LONG_NAME, 4, "exceed the limit", marks=pytest.mark.slow),
+        (
+            '{"prefix": "p/",\r\n"keys": {"a": 1,\r\n"\\u0061": 2}}',
+            3,
+            "duplicate of the key in line 2",
+        ),
+        ('{"prefix": "p/", "keys": {"a": [\n{"b": 1, "b": 1}]}}', 2, "duplicate"),
+        ('{"prefix": "p/", "keys": {"a": "\u2028",\n"b": "\\ud800"}}', 2, "surrogate"),
+        ('{"prefix": "p/", "keys": {"a": [1e-05],\n}}', 1, "would be stored as text"),
+        ('{"prefix": "p/", "keys": {"a": [NaN]}}', 1, "would be stored as text"),
+        (f'{{"prefix": "p/", "keys": {{"a": {"[" * 200}{"]" * 200}}}}}', 1, "100 levels"),
+        ('\n{"key": {}}', 2, "did you mean `keys`"),
+        ("null", 1, "expected a mapping"),
         ("roles:\n  root: []\n", 2, "built in"),
         ("roles:\n  r:\n", 2, "a list of permissions"),
         ("roles:\n  r:\n  - prefix: a\n", 3, "`access` must be"),

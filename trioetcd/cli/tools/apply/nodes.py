@@ -1,4 +1,4 @@
-"""Reads YAML as nodes, which keep each value's text as it was typed, and its line.  Pure."""
+"""Reads YAML or JSON as nodes, which keep the text of each value as typed, and its line.  Pure."""
 
 import json
 import re
@@ -8,16 +8,26 @@ from difflib import get_close_matches
 import yaml
 from yaml import MappingNode, Node, ScalarNode, SequenceNode
 
+from trioetcd.cli.formatting import shortened
 from trioetcd.cli.text_lines import invisible_characters
+from trioetcd.cli.tools.apply.json_nodes import LITERAL, TAG, compose_json
 from trioetcd.wire.support.text import decode_text
 from trioetcd.wire.support.yaml_files import compose_yaml
 
 MAX_DEPTH = 100  # levels of mappings and lists
-_TAG = "tag:yaml.org,2002:"
 # PyYAML gives these tags to nodes without one.  Any other tag would be dropped without an effect.
 _IMPLICIT = {"str", "int", "float", "bool", "null", "merge", "value", "yaml", "map", "seq"}
 # An exponent is left out, because readers of JSON would change a hash such as 12e45.
 _JSON_LITERAL = re.compile(r"true|false|null|(?!-0\Z)-?(0|[1-9][0-9]{0,99})(\.[0-9]+)?")
+# What YAML 1.1, YAML 1.2 or Python's `json` reads as null, a boolean or a number.  Words such as
+# `no` and times such as 12:30 are left out, because they are nearly always meant as text.
+_LOOKALIKE = re.compile(
+    r"|~|(?i:null|true|false)|NaN|-?Infinity"
+    r"|(?i:[-+]?(\.inf|\.nan|0x[0-9a-f_]+|0o[0-7_]+|0b[01_]+"
+    r"|([0-9][0-9_]*+(\.[0-9_]*+)?|\.[0-9][0-9_]*+)(e[-+]?[0-9]+)?))"
+)
+# Line breaks in YAML 1.1, which PyYAML folds, but characters in YAML 1.2 and in most editors.
+_UNUSUAL_BREAK = re.compile("[\x85\u2028\u2029]")
 # Text from a web page may have no-break spaces, which turn a mapping or a list into one value.
 _GLUED = re.compile(r"(?m)(:|^ *-)\xa0")
 _SYNTAX_ERRORS = (yaml.scanner.ScannerError, yaml.parser.ParserError, yaml.composer.ComposerError)
@@ -45,6 +55,16 @@ def document(contents: bytes) -> Node:
     except UnicodeDecodeError as error:
         before = error.object[: error.start].decode(error.encoding, "replace")
         raise Mistake(before.count("\n") + 1, "this is not UTF-8; save the file as UTF-8") from None
+    return compose_json(source) or _yaml_document(source)
+
+
+def _yaml_document(source: str) -> Node:
+    if unusual := _UNUSUAL_BREAK.search(source):
+        code = f"{ord(unusual[0]):04X}"
+        raise Mistake(
+            source.count("\n", 0, unusual.start()) + 1,
+            f"YAML takes U+{code} for a line break; to keep it, write \\u{code} in double quotes",
+        )
     try:
         found = [node for node in compose_yaml(source) if not is_blank(node)]
     except yaml.reader.ReaderError as error:
@@ -76,7 +96,7 @@ def _syntax_mistake(error: yaml.MarkedYAMLError, source: str) -> Mistake:
 
 def is_blank(node: Node) -> bool:
     """Whether nothing was typed, as after `roles:` when all roles are commented out."""
-    return node.tag == f"{_TAG}null" and node.value == ""
+    return node.tag == f"{TAG}null" and node.value == ""
 
 
 def _is_plain(node: Node) -> bool:
@@ -84,8 +104,8 @@ def _is_plain(node: Node) -> bool:
 
 
 def _require(node: Node, kind: type[Node], expected: str) -> None:
-    if node.tag.removeprefix(_TAG) not in _IMPLICIT:
-        tag = node.tag.replace(_TAG, "!!")
+    if node.tag != LITERAL and node.tag.removeprefix(TAG) not in _IMPLICIT:
+        tag = node.tag.replace(TAG, "!!")
         raise Mistake(node, f"the tag {tag} is not supported; if it is text, put it in quotes")
     if not isinstance(node, kind):
         raise Mistake(node, f"expected {expected}")
@@ -137,7 +157,7 @@ def entries(node: Node, expected: str) -> Iterator[tuple[Node, Node]]:
     has_braces = isinstance(node, MappingNode) and node.flow_style
     lines: dict[str, int] = {}
     for key, value in node.value:
-        if key.tag == f"{_TAG}merge":
+        if key.tag == f"{TAG}merge":
             raise Mistake(key, "`<<` is not supported; write the entries out")
         word = name(key, may_be_empty=True)
         if word in lines:
@@ -173,9 +193,7 @@ def deeper(node: Node, depth: int) -> int:
 def as_json(node: Node, depth: int) -> str:
     """A value is a string, unless it has no quotes and is spelled as JSON would spell it."""
     if isinstance(node, ScalarNode):
-        typed = text(node)
-        is_literal = node.tag != f"{_TAG}str" and _JSON_LITERAL.fullmatch(typed)
-        return typed if is_literal else _json_string(typed)
+        return _scalar_as_json(node)
     depth = deeper(node, depth)
     if isinstance(node, SequenceNode):
         return "[" + ", ".join([as_json(one, depth) for one in elements(node, "a list")]) + "]"
@@ -184,6 +202,30 @@ def as_json(node: Node, depth: int) -> str:
         for key, value in entries(node, "a mapping")
     ]
     return "{" + ", ".join(members) + "}"
+
+
+def _scalar_as_json(node: ScalarNode) -> str:
+    typed = text(node)
+    if _is_marked_as_text(node):
+        return _json_string(typed)
+    if node.tag == LITERAL or _JSON_LITERAL.fullmatch(typed):
+        return typed
+    if _LOOKALIKE.fullmatch(typed):
+        what = f"`{shortened(typed.encode())}`" if typed else "an empty value"
+        raise Mistake(
+            node,
+            f"in a list, {what} would be stored as text; if that is meant, put it in quotes, and "
+            "otherwise write true, false, null, or a decimal number such as 10 or 0.001",
+        )
+    return _json_string(typed)
+
+
+def _is_marked_as_text(node: ScalarNode) -> bool:
+    """Whether it has quotes or `!!str`.  PyYAML gives that tag to some numbers too, such as 1e3."""
+    if node.tag != f"{TAG}str":
+        return False
+    source, start, end = node.start_mark.buffer, node.start_mark.pointer, node.end_mark.pointer
+    return not _is_plain(node) or "!" in (source or "")[start:end]
 
 
 def _json_string(value: str) -> str:
