@@ -114,6 +114,7 @@ Some commands also report their result in the status:
 | `ctl undo`, also with `--dry-run` | 1 | A key [cannot be put back](ctl.md#undo). |
 | `ctl import --dry-run` | 0 | The file is valid. The import [may be refused](ctl.md#dry-runs). |
 | `ctl apply` | 1 | The plan was declined, was not the expected one, or could not be carried out. |
+| `ctl apply --prune` | 1 | A key that [may be a queue's item](apply.md#pruning) is spared. |
 | `ctl apply` | 3 | The file [has a mistake](apply.md). |
 | `ctl lock` with a command | Any | This is the command's status, or {KILLED} if it was killed. |
 | `util verify`, `util wal dump` | 1 | The member's files are damaged. |

@@ -36,6 +36,7 @@ ARGUMENTS = {
         f"DESIRED --yes {ROOT}",
         f"DESIRED --yes --prune {ROOT}",
         f"DESIRED --yes --prune {READER}",
+        f"DESIRED --yes --prune --prune-lookalikes --show-values {ROOT}",
         f"DESIRED --yes {PARTIAL}",
     ],
     "undo": [

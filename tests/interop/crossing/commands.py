@@ -165,7 +165,7 @@ def _writes() -> list[Row]:
         ),
         Row(
             "apply - --prune --dry-run",
-            re.compile(r"\n1 to create, 3 to delete\ndigest: "),
+            re.compile(r"(?s)  - \(hidden.*\n1 to create, 3 to delete\ndigest: "),
             stdin=f"{{prefix: {DATA}wide/, keys: {{new: 1}}}}",  # the digest covers the keys' names
         ),
         put(

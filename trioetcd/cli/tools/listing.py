@@ -28,13 +28,13 @@ class Listing:
 
     def __init__(self, write: Callable[[str], None], *, is_terminal: bool) -> None:
         self.write = write
-        self._is_terminal = is_terminal
+        self.is_terminal = is_terminal
         self._lines = 0
         self._hidden = 0
 
     def add(self, describe: Callable[[], str]) -> None:
         """`describe` is called only if the key is shown, since comparing values takes time."""
-        if self._is_terminal and self._lines >= TERMINAL_LINES:
+        if self.is_terminal and self._lines >= TERMINAL_LINES:
             self._hidden += 1
             return
         text = describe()

@@ -1,6 +1,7 @@
 """`ctl apply` at a member in the same process."""
 
 import json
+from base64 import b64encode
 from contextlib import asynccontextmanager
 
 import pytest
@@ -22,12 +23,12 @@ quotas:
 """
 PLAN = """\
 ~ p/db/host
-  -old
+  - (hidden; see --show-values)
   +new
 + p/db/ports
   + [1, 2]
 - p/stale
-  - 1
+  - (hidden; see --show-values)
 ~ role "web"
   - write key "x"
   + read prefix "p/"
@@ -130,7 +131,7 @@ async def test_the_cluster_is_read_again_after_the_question(is_related, opened, 
 
     async def read(*arguments):
         if reads:
-            await client.put("p/jobs/1700000000000000000", "an item")
+            await client.put("p/jobs/~seq-0000000000000002-0123abcd", "an item")
             await client.auth.add_user("ann" if is_related else "bob", "theirs")
         reads.append(arguments)
         return await read_present(*arguments)
@@ -193,9 +194,71 @@ async def test_keys_of_leases_queues_and_schedules_are_not_pruned(namespace, nam
         await client.put("p/a/leased", "1", lease_id=(await client.grant_lease(600))[0])
         kept = await names(client)
         await client.put("p/a/stale", "1")
-        done = await apply("prefix: p/a/\nkeys: {}", "--prune", "--yes")
-        assert (done.status, "are not pruned" in done.out) == (0, True)
-        assert await names(client) == kept
+        for flags in ((), ("--prune-lookalikes",)):
+            done = await apply("prefix: p/a/\nkeys: {}", "--prune", "--yes", *flags)
+            assert (done.status, "are not pruned" in done.out) == (0, True)
+            assert await names(client) == kept
+
+
+@pytest.mark.parametrize(
+    "key",
+    ["p/admins/1234567890123456789", "p/9f86d081884c7d65", "p/00001/" + "0" * 16, "p/a__b/10115"],
+)
+async def test_a_key_that_only_looks_like_a_queues_is_named_and_needs_a_flag(key, opened):
+    text = "prefix: p/\nkeys: {same: 1, db/host: old}"
+    async with opened() as (apply, client):
+        await client.put(key, "secret")
+        assert await apply(text) == (0, "nothing differs\n", "")
+        for flag, summary in (("--dry-run", "1 to delete, "), ("-y", "1 deleted, "), ("-y", "")):
+            done = await apply(text, "--prune", flag)
+            assert (done.status, key in done.out, key in done.err) == (1, True, True)
+            assert f"\n{summary}1 not pruned\n" in done.out
+        done = await apply(text, "--prune", "-w", "json")
+        assert (done.status, json.loads(done.out)["lookalikes"]) == (
+            1,
+            [b64encode(key.encode()).decode()],
+        )
+        assert "--prune-lookalikes" in done.err
+        assert (await apply(text, "--prune-lookalikes", "-y")).status == 128
+        assert await names(client) == {b"p/same", b"p/db/host", b"q", key.encode()}
+        assert (await apply(text, "--prune", "--prune-lookalikes", "-y")).status == 0
+        assert await names(client) == {b"p/same", b"p/db/host", b"q"}
+
+
+async def test_a_lookalike_with_a_claim_a_lease_or_a_line_in_the_file_is_no_failure(opened):
+    async with opened() as (apply, client):
+        lease, _ = await client.grant_lease(600)
+        await client.put("p/jobs/1700000000000000000", "an item of Go's queue")
+        await client.put("__claims/p/jobs/1700000000000000000", "", lease_id=lease)
+        await client.put("p/lock/694d7a3c5e2b1f04", "", lease_id=lease)
+        await client.put("p/1234567890123456789", "1")
+        text = "prefix: p/\nkeys: {same: 1, db/host: old, stale: 1, 1234567890123456789: 1}"
+        for flags in ((), ("--prune-lookalikes",)):
+            done = await apply(text, "--prune", "-y", *flags)
+            assert (done.status, done.out.endswith("nothing differs\n")) == (0, True)
+
+
+async def test_a_long_queue_of_lookalikes_does_not_stop_the_other_changes(opened, monkeypatch):
+    monkeypatch.setattr(execution, "MAX_PRUNED_KEYS", 3)
+    async with opened() as (apply, client):
+        for number in range(5):
+            await client.put(f"p/jobs/170000000000000000{number}", "an item of Go's queue")
+        done = await apply("prefix: p/\nkeys: {}", "--prune", "-y")
+        assert (done.status, done.out.count("p/jobs/")) == (1, 3)
+        assert done.out.endswith("3 deleted, 5 not pruned\n")
+
+
+@pytest.mark.parametrize("is_terminal", [True, False])
+@pytest.mark.parametrize("flags", ["", "--show-values", "-w json", "--expect=0", "--dry-run"])
+async def test_old_values_are_shown_only_on_a_terminal_or_on_request(is_terminal, flags, opened):
+    async with opened(is_terminal=is_terminal) as (apply, client):
+        await client.put("p/db/host", "one\nhunter2\rhunter2\u2028+hunter2\nthree")
+        await client.put("p/stale", b"hunter3\nhunter3\x85\xff")
+        text = 'prefix: p/\nkeys: {db/host: "one\\ntwo\\nthree"}'
+        done = await apply(text, "--prune", *flags.split(), stdin=b"y\n")
+    printed, is_shown = done.out + done.err, is_terminal or flags == "--show-values"
+    assert ("hunter2" in printed, "hunter3" in printed) == (is_shown, is_shown)
+    assert ("  +two\n" in printed, "- p/stale\n" in printed) == (True, True)
 
 
 async def test_a_terminal_gets_a_summary_of_many_keys_but_every_role(opened):

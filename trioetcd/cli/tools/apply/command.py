@@ -1,5 +1,6 @@
 """apply: shows how a cluster differs from a file, asks, and makes the changes."""
 
+import re
 from base64 import b64encode
 from functools import partial
 from typing import Any
@@ -7,7 +8,7 @@ from typing import Any
 from trioetcd.cli.ctl.command import Command, Invocation
 from trioetcd.cli.ctl.output.answer import own_answer
 from trioetcd.cli.ctl.session import Session, error_text
-from trioetcd.cli.errors import CommandFailed, Exit
+from trioetcd.cli.errors import CommandFailed, Exit, Misused
 from trioetcd.cli.formatting import one_line, unsupported_format
 from trioetcd.cli.pflag import Flag
 from trioetcd.cli.text_lines import CONFIGURATION_BYTES, read_configuration, read_limited
@@ -22,16 +23,20 @@ from trioetcd.wire.errors import NoSpace, PermissionDenied
 from trioetcd.wire.go import go_quote
 
 LONG = """
-The file is YAML with the sections prefix, keys, roles, users and quotas, and - is standard input.
+The file has the sections prefix, keys, roles, users and quotas, and - is standard input.
 The keys change in one transaction.  A role or user that the file names loses what the file omits.
 See `trioetcd manual apply`.
 """
 _SIGNS = {Action.CREATE: "+", Action.UPDATE: "~", Action.DELETE: "-"}
+_OLD_LINES = re.compile(r"(?m)(^  -.*\n)+")  # in the result of `difference_text`
 
 
 async def apply(invocation: Invocation) -> None:
     session = invocation.session
-    path = invocation.only_argument("apply needs one argument, a YAML file")
+    path = invocation.only_argument("apply needs one argument, a YAML or JSON file")
+    prunes, lookalikes = map(invocation.parsed.is_on, ("prune", "prune-lookalikes"))
+    if lookalikes and not prunes:
+        raise Misused("--prune-lookalikes needs --prune")
     if session.style.format not in ("simple", "json"):
         raise unsupported_format(session.style.format)
     name = "standard input" if path == "-" else path
@@ -43,12 +48,20 @@ async def apply(invocation: Invocation) -> None:
     except OSError as error:
         raise CommandFailed(f"cannot read {name}: {error.strerror}", Exit.INVALID_INPUT) from error
     try:
-        await _apply(invocation, read_desired(contents, prunes=invocation.parsed.is_on("prune")))
+        desired = read_desired(contents, prunes=prunes, prunes_lookalikes=lookalikes)
+        plan = await _apply(invocation, desired)
     except Mistake as mistake:
         raise CommandFailed(f"{name}, {mistake}", Exit.INVALID_INPUT) from mistake
+    if plan.lookalike_count:
+        first = "".join(f", such as {go_quote(key)}" for key in plan.lookalikes[:1])
+        raise CommandFailed(
+            f"--prune spares keys that may be a queue's items{first}; if none of them is queued "
+            "work, add --prune-lookalikes"
+        )
 
 
-async def _apply(invocation: Invocation, desired: Desired) -> None:
+async def _apply(invocation: Invocation, desired: Desired) -> Plan:
+    """Return the plan that was carried out, or shown by a dry run."""
     session, parsed = invocation.session, invocation.parsed
     plan = make_plan(desired, await execution.read_present(session, desired))
     digest, expected = plan.digest(), parsed.text("expect")
@@ -60,7 +73,7 @@ async def _apply(invocation: Invocation, desired: Desired) -> None:
         )
     if parsed.is_on("dry-run"):
         await _dry_run(session, desired, plan)
-        return
+        return plan
     transaction = await execution.tried_transaction(session, plan)
     asks = bool(plan.count()) and not parsed.is_on("yes")
     _list(session, desired, plan, asks=asks)
@@ -73,6 +86,7 @@ async def _apply(invocation: Invocation, desired: Desired) -> None:
         transaction = await execution.tried_transaction(session, plan)
     await execution.carry_out(session, plan, transaction)
     session.show(own_answer(f"{_summary(plan, '{}d')}\n", lambda: _json(plan, "done")))
+    return plan
 
 
 async def _dry_run(session: Session, desired: Desired, plan: Plan) -> None:
@@ -90,16 +104,25 @@ async def _dry_run(session: Session, desired: Desired, plan: Plan) -> None:
 
 def _list(session: Session, desired: Desired, plan: Plan, *, asks: bool) -> None:
     listing = listing_for(session, asks=asks)
+    shows_old = listing.is_terminal or session.parsed.is_on("show-values")
     for change in plan.keys:
-        listing.add(partial(_key_text, change))
+        listing.add(partial(_key_text, change, shows_old=shows_old))
+    for key in plan.lookalikes:
+        listing.add(partial(_lookalike_text, key))
     listing.summarize(desired.prefix, ((one.key, one.action) for one in plan.keys))
     for text in (*map(_change_text, plan.others), *(f"! {note}\n" for note in plan.notes)):
         listing.write(text)
 
 
-def _key_text(change: KeyChange) -> str:
+def _key_text(change: KeyChange, *, shows_old: bool) -> str:
+    """An old value may be a secret that was never in the file, and a plan may end up in a log."""
     new = None if change.value is None else KeyValue(change.key, change.value, 0, 0, 0, 0)
-    return difference_text(change.old, new)
+    text = difference_text(change.old, new)
+    return text if shows_old else _OLD_LINES.sub("  - (hidden; see --show-values)\n", text)
+
+
+def _lookalike_text(key: bytes) -> str:
+    return f"! {one_line(key)} is not pruned, because it may be a queue's item\n"
 
 
 def _change_text(change: Change) -> str:
@@ -112,7 +135,8 @@ def _change_text(change: Change) -> str:
 
 
 def _summary(plan: Plan, form: str) -> str:
-    return numbers(plan.count(), form) or "nothing differs"
+    spared = f"{plan.lookalike_count} not pruned" if plan.lookalike_count else ""
+    return ", ".join(filter(None, (numbers(plan.count(), form), spared))) or "nothing differs"
 
 
 def _json(plan: Plan, result: str) -> dict[str, Any]:
@@ -121,18 +145,29 @@ def _json(plan: Plan, result: str) -> dict[str, Any]:
         for one in plan.keys
     ]
     others = [one._asdict() | {"result": result} for one in plan.others]
-    return {"digest": plan.digest(), "keys": keys, "others": others, "notes": plan.notes}
+    lookalikes = [b64encode(key).decode() for key in plan.lookalikes]
+    return {
+        "digest": plan.digest(),
+        "keys": keys,
+        "others": others,
+        "lookalikes": lookalikes,
+        "notes": plan.notes,
+    }
 
 
 COMMANDS = [
     Command(
         ("apply",),
-        "Makes keys, roles, users' roles and quotas equal to a YAML file",
+        "Makes keys, roles, users' roles and quotas equal to a YAML or JSON file",
         apply,
         "<file>",
         LONG,
         flags={
             "prune": Flag(False, "delete the keys under the file's prefix that the file omits"),
+            "prune-lookalikes": Flag(
+                False, "let --prune delete keys that only look like a queue's items"
+            ),
+            "show-values": Flag(False, "print old values even if the output is no terminal"),
             "dry-run": Flag(False, "only show the plan and its digest"),
             "expect": Flag("", "apply only the plan with this digest", may_be_empty=False),
             "yes": Flag(False, "do not ask for confirmation", "y"),

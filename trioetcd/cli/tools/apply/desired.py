@@ -67,9 +67,12 @@ class Desired:
     roles: dict[str, Role]
     users: dict[str, dict[str, int]]  # each user's roles, with their lines
     quotas: dict[bytes, Limits]
+    prunes_lookalikes: bool = False  # also the keys that may be a queue's
 
 
-def read_desired(contents: bytes, *, prunes: bool = False) -> Desired:
+def read_desired(
+    contents: bytes, *, prunes: bool = False, prunes_lookalikes: bool = False
+) -> Desired:
     """Raises Mistake."""
     top = nodes.document(contents)
     given = nodes.fields(top, ("prefix", "keys", "roles", "users", "quotas"))
@@ -95,6 +98,7 @@ def read_desired(contents: bytes, *, prunes: bool = False) -> Desired:
         {_role_name(key): _role(node) for key, node in section("roles")},
         {_name(key): _user(node) for key, node in section("users")},
         {_quota_prefix(key): _limits(node) for key, node in section("quotas")},
+        prunes_lookalikes,
     )
 
 

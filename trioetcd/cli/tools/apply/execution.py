@@ -22,6 +22,7 @@ from trioetcd.cli.tools.apply.plan import (
     SetPermission,
     SetQuota,
     Step,
+    is_lookalike,
     is_prunable,
 )
 from trioetcd.cli.tools.quota import quota_calls
@@ -91,13 +92,14 @@ async def _read_keys(session: Session, keys: list[bytes], present: Present) -> N
 
 
 async def _read_prefix(session: Session, desired: Desired, present: Present) -> None:
-    count = size = 0
+    count = size = read = 0
     with Progress(session.console) as progress:
         async for kv in keys_at(session, *prefix_range(desired.prefix), 0):
-            progress.show(f"read {len(present.keys) + present.spared} keys")
+            read += 1
+            progress.show(f"read {read} keys")
             if kv.key in desired.keys:
                 present.keys[kv.key] = kv
-            elif is_prunable(kv):
+            elif is_prunable(kv, lookalikes=desired.prunes_lookalikes):
                 present.keys[kv.key] = kv
                 count, size = count + 1, size + len(kv.key) + len(kv.value)
                 if count > MAX_PRUNED_KEYS or size > MAX_PRUNED_BYTES:
@@ -105,9 +107,13 @@ async def _read_prefix(session: Session, desired: Desired, present: Present) -> 
                         f"--prune would delete {count} keys or more, which is too much for one "
                         "transaction; nothing was changed"
                     )
-            else:
+            elif not is_lookalike(kv):
                 present.spared += 1
                 _note_claim(kv.key, present)
+            elif len(present.lookalikes) < MAX_PRUNED_KEYS:
+                present.lookalikes.append(kv.key)
+            else:
+                present.more_lookalikes += 1
 
 
 async def _read_outer_claims(session: Session, prefix: bytes, present: Present) -> None:

@@ -12,6 +12,7 @@ A plan depends only on the file and the cluster, so a run that was interrupted c
 """
 
 import hashlib
+import re
 from collections import Counter, defaultdict
 from collections.abc import Mapping, Sequence, Set
 from dataclasses import dataclass, field
@@ -31,6 +32,8 @@ from trioetcd.client.values import prefix_range
 from trioetcd.wire.go import go_quote
 
 DIGEST_CHARACTERS = 32
+# The last part of the key of an item from Go's queues or from release 0.4, but also of many an id.
+_PLAIN_ITEM = re.compile(rb"[0-9a-f]{16}|[1-9]\d{18}")
 
 
 @dataclass
@@ -39,7 +42,9 @@ class Present:
 
     keys: dict[bytes, KeyValue] = field(default_factory=dict)  # with those that may be pruned
     claimed: set[bytes] = field(default_factory=set)  # keys that a queue's worker has begun
-    spared: int = 0  # keys under the prefix that are left out, because they are not `is_prunable`
+    spared: int = 0  # keys under the prefix that are left out, because they are certainly in use
+    lookalikes: list[bytes] = field(default_factory=list)  # left out, too; see `is_lookalike`
+    more_lookalikes: int = 0  # beyond the limit of that list
     role_names: Set[str] = frozenset()  # all of them
     roles: dict[str, list[Permission]] = field(default_factory=dict)
     users: dict[str, list[str]] = field(default_factory=dict)
@@ -107,6 +112,8 @@ class Plan:
     unchanged: list[KeyValue] = field(default_factory=list)  # the file's other keys
     others: list[Change] = field(default_factory=list)
     notes: list[str] = field(default_factory=list)  # about what is left as it is
+    lookalikes: list[bytes] = field(default_factory=list)  # not pruned, though they may be stale
+    lookalike_count: int = 0  # with those that are too many to list
     before_keys: list[Step] = field(default_factory=list)
     granting: list[Step] = field(default_factory=list)
     revoking: list[Step] = field(default_factory=list)
@@ -141,16 +148,31 @@ def make_plan(desired: Desired, present: Present) -> Plan:
     return plan
 
 
-def is_prunable(kv: KeyValue) -> bool:
+def is_prunable(kv: KeyValue, *, lookalikes: bool = False) -> bool:
+    if is_lookalike(kv):
+        return lookalikes
     return not (kv.lease_id or is_queue_key(kv.key) or is_schedule_key(kv))
 
 
+def is_lookalike(kv: KeyValue) -> bool:
+    """Whether a key may be a queue's, but only by a last part that records have too."""
+    parent, _, name = kv.key.rpartition(b"/")
+    if kv.lease_id or is_schedule_key(kv) or is_queue_key(parent + b"/0"):
+        return False
+    # The guard of a priority queue, `__NAME/PRIORITY`, is always empty.
+    is_like_guard = name.isdigit() and kv.value and is_queue_key(kv.key)
+    return bool(_PLAIN_ITEM.fullmatch(name) or is_like_guard)
+
+
 def _plan_keys(plan: Plan, desired: Desired, present: Present) -> None:
-    spared = present.spared
+    plan.lookalikes = [key for key in present.lookalikes if key not in present.claimed]
+    plan.lookalike_count = len(plan.lookalikes) + present.more_lookalikes
+    spared = present.spared + len(present.lookalikes) - len(plan.lookalikes)
     for key in sorted({*desired.keys, *present.keys}):
         old, new = present.keys.get(key), desired.keys.get(key)
         if new is None:
-            if desired.prunes and old and is_prunable(old) and key not in present.claimed:
+            is_stale = old is not None and is_prunable(old, lookalikes=desired.prunes_lookalikes)
+            if desired.prunes and is_stale and key not in present.claimed:
                 plan.keys.append(KeyChange(key, old, None))
             else:
                 spared += 1
