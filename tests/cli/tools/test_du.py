@@ -10,16 +10,18 @@ from collections import defaultdict
 from contextlib import suppress
 from functools import partial
 
+import h11
 import pytest
 import trio
 
-from tests.cli.ctl.terminal import Terminal, open_terminal, say
+from tests.cli.ctl.terminal import URL, Terminal, open_terminal, say
 from tests.cli.ctl.users import ROOT, enable_users
 from tests.client.conftest import SERVERS
 from tests.interop.processes import etcd_process
 from tests.seams import open_node
 from trioetcd import Client, NodeSettings, open_client
 from trioetcd.actors.wal.disk import RealDisk, Space
+from trioetcd.cli.ctl import member_http
 from trioetcd.cli.tools.du import command, measure
 from trioetcd.cli.util.main import util
 from trioetcd.client import put
@@ -140,6 +142,17 @@ async def test_a_frozen_member_costs_only_the_dial_timeout(monkeypatch):
             urls = f"http://127.0.0.1:{frozen.getsockname()[1]},{node.client_urls[0]}"
             found = await du(urls, "--dial-timeout=1s", "--command-timeout=30s")
     assert figures(found) == {"app/": [1, 6, 0, 0]}
+
+
+async def test_a_member_whose_http_is_elsewhere_is_not_taken_for_dead(monkeypatch):
+    async def no_http(*_):
+        raise h11.RemoteProtocolError("illegal request line")
+
+    monkeypatch.setattr(member_http, "get_page", no_http)
+    async with open_terminal() as terminal:
+        await say(terminal, "put", "app/a", "1")
+        done = await terminal.run("du", "-w", "json", f"--endpoints=127.0.0.1:1,{URL},127.0.0.1:2")
+    assert (figures(json.loads(done.out)), done.err) == ({"app/": [1, 6, 0, 0]}, "")
 
 
 async def test_a_long_history_is_unknown_without_a_snapshot(monkeypatch):
