@@ -266,3 +266,19 @@ async def test_a_terminal_gets_a_summary_of_many_keys_but_every_role(opened):
         done = await apply(numbered(128) + "roles: {web: []}", "--dry-run")
         assert '... and 78 more keys.  The whole change, by prefix:\n  "n/": 128 to' in done.out
         assert '~ role "web"\n' in done.out
+
+
+@pytest.mark.parametrize(
+    ("text", "cause"),
+    [
+        ('{"prefix": "p/", "keys": {"a": [1e-05],\n}}', "JSON: Illegal trailing comma"),
+        ('// note\n{"prefix": "p/",\n"keys": {}}', "JSON: Expecting value: line 1"),
+        ('{"prefix": "p/", "keys": {"a": [NaN]}}', "JSON: NaN is not JSON"),
+        ('{"prefix": "p/", "key": {}}', ""),
+        ("{prefix: p/, keys: {a: [1e-05]}}", ""),
+    ],
+)
+async def test_a_mistake_in_a_file_that_is_nearly_json_names_that_cause_too(text, cause, opened):
+    async with opened() as (apply, _):
+        done = await apply(text, "--yes")
+    assert (done.status, "JSON" in done.err, cause in done.err) == (3, bool(cause), True)

@@ -14,7 +14,7 @@ from trioetcd.cli.pflag import Flag
 from trioetcd.cli.text_lines import CONFIGURATION_BYTES, read_configuration, read_limited
 from trioetcd.cli.tools.apply import execution
 from trioetcd.cli.tools.apply.desired import Desired, read_desired
-from trioetcd.cli.tools.apply.nodes import Mistake
+from trioetcd.cli.tools.apply.nodes import Mistake, note_on_format
 from trioetcd.cli.tools.apply.plan import Change, KeyChange, Plan, make_plan
 from trioetcd.cli.tools.diff import difference_text
 from trioetcd.cli.tools.listing import Action, confirm, listing_for, numbers
@@ -51,7 +51,8 @@ async def apply(invocation: Invocation) -> None:
         desired = read_desired(contents, prunes=prunes, prunes_lookalikes=lookalikes)
         plan = await _apply(invocation, desired)
     except Mistake as mistake:
-        raise CommandFailed(f"{name}, {mistake}", Exit.INVALID_INPUT) from mistake
+        text = f"{name}, {mistake}{note_on_format(contents)}"
+        raise CommandFailed(text, Exit.INVALID_INPUT) from mistake
     if plan.lookalike_count:
         first = "".join(f", such as {go_quote(key)}" for key in plan.lookalikes[:1])
         raise CommandFailed(

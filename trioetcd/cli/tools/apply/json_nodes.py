@@ -15,6 +15,7 @@ TAG = "tag:yaml.org,2002:"
 LITERAL = "trioetcd:json-literal"  # the tag of a number, `true`, `false` or `null`
 # In valid JSON, the order of the values makes commas and colons redundant.
 _TOKEN = re.compile(r'"(?:[^"\\]++|\\.)*+"|[\[\]{}]|[^\s\[\]{},:]+|\r?\n|\r')
+_BEGINNING = re.compile(r'\s*(//|/\*|\{\s*["/])')  # also with JavaScript's comments
 
 
 def compose_json(source: str) -> Node | None:
@@ -43,6 +44,16 @@ def compose_json(source: str) -> Node | None:
         else:
             unfinished[-1].append(ScalarNode(LITERAL, token, mark, mark))
     return top[0]
+
+
+def json_mistake(source: str) -> str:
+    """Why a text that begins like JSON is not valid JSON; empty for any other text."""
+    try:
+        if _BEGINNING.match(source):
+            json.loads(source, parse_int=str, parse_constant=_reject)
+    except (ValueError, RecursionError) as error:
+        return str(error)
+    return ""
 
 
 def _reject(constant: str) -> NoReturn:

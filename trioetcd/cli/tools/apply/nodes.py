@@ -3,6 +3,7 @@
 import json
 import re
 from collections.abc import Iterator, Sequence
+from contextlib import suppress
 from difflib import get_close_matches
 
 import yaml
@@ -10,7 +11,7 @@ from yaml import MappingNode, Node, ScalarNode, SequenceNode
 
 from trioetcd.cli.formatting import shortened
 from trioetcd.cli.text_lines import invisible_characters
-from trioetcd.cli.tools.apply.json_nodes import LITERAL, TAG, compose_json
+from trioetcd.cli.tools.apply.json_nodes import LITERAL, TAG, compose_json, json_mistake
 from trioetcd.wire.support.text import decode_text
 from trioetcd.wire.support.yaml_files import compose_yaml
 
@@ -56,6 +57,14 @@ def document(contents: bytes) -> Node:
         before = error.object[: error.start].decode(error.encoding, "replace")
         raise Mistake(before.count("\n") + 1, "this is not UTF-8; save the file as UTF-8") from None
     return compose_json(source) or _yaml_document(source)
+
+
+def note_on_format(contents: bytes) -> str:
+    """What to add to a mistake in a file that was meant as JSON, but had to be read as YAML."""
+    with suppress(UnicodeDecodeError):
+        if why := json_mistake(decode_text(contents).text):
+            return f".  The file was read as YAML, because it is not valid JSON: {why}"
+    return ""
 
 
 def _yaml_document(source: str) -> Node:
