@@ -22,6 +22,7 @@ ALLOWED: dict[str, dict[str, str]] = {
         "wire/net/resolver.py": "the network seam: the system's resolver",
         "trioetcd/cli/serve/process.py": "sd_notify is a datagram",
         "trioetcd/cli/standard_streams.py": "waits until standard output takes more",
+        "wire/support/portability/linux_guardian.py": "asks whether standard error takes more",
     },
     "ssl": {
         "wire/support/portability/os_sockets.py": "the CA certificates of each system",
