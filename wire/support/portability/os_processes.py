@@ -83,7 +83,7 @@ def program_file(name: str) -> str:
 
 def inherited_descriptors() -> list[int]:
     """The descriptors above 2 that would survive an `exec`; Python opens none of that kind."""
-    found = []
+    found: list[int] = []
     if sys.platform != "win32":
         with suppress(FileNotFoundError):  # as in a chroot
             for number in map(int, os.listdir("/dev/fd")):
