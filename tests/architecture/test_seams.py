@@ -31,6 +31,7 @@ ALLOWED: dict[str, dict[str, str]] = {
     "files": {
         "wire/support/portability/linux_guardian.py": "/proc, which is no disk",
         "wire/support/portability/os_files.py": "the calls that differ between operating systems",
+        "wire/support/portability/os_mounts.py": "the table of mounts",
         "wire/support/portability/os_processes.py": "/proc, which is no disk",
         "wire/support/portability/os_terminals.py": "standard input",
         "wire/tls/files.py": "certificates",

@@ -317,6 +317,7 @@ AUTH = section(
 BACKUP = section(
     "Backup",
     text("backup-to", "", "Back up continuously to a shared directory, or s3://BUCKET/PREFIX."),
+    OF_FIELDS["backup-mount-point"],
     OF_FIELDS["backup-retention"],
     OF_FIELDS["backup-interval"],
     text("backup-key-file", "", "File with a random key that encrypts the backup."),

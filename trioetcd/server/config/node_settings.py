@@ -235,6 +235,13 @@ class NodeSettings:
 
     # The destination of the continuous backup: a directory, or `s3://BUCKET/PREFIX`.
     backup_to: str | Path | None = None
+    backup_mount_point: str | Path = set_by(
+        flag.text(
+            "backup-mount-point",
+            "",
+            "Mount point of the backup's volume; no new cluster begins until it is mounted.",
+        )
+    )
     # In Python, give seconds.  With 0, nothing is ever deleted from the backup.
     backup_retention: float = set_by(
         Flag(

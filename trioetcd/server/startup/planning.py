@@ -70,8 +70,9 @@ class Planner:
         self._report = report
         self._is_embedded = is_embedded
         self._record = PeersWithDataRecord(situation)
-        may_bootstrap = self._record.could_bootstrap
-        self._archive = ArchiveSurveyor(*seams.backup) if seams.backup and may_bootstrap else None
+        self._archive: ArchiveSurveyor | None = None
+        if seams.backup and self._record.could_bootstrap:
+            self._archive = ArchiveSurveyor(*seams.backup, self._settings.backup_mount_point)
         self._logged_rule = ""
         self._warn_at = trio.current_time() + WARN_SECONDS
         self.join_request: JoinRequest | None = None  # if this member has had itself added

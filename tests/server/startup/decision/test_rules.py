@@ -42,6 +42,7 @@ ARCHIVES = [
     ArchiveContents("/archive", has_timeline=True),
     ArchiveContents("/archive", error="permission denied"),
     ArchiveContents("/archive"),
+    ArchiveContents("/archive", missing_mount="/mnt"),
 ]
 
 
@@ -139,7 +140,10 @@ def test_a_backup_holds_up_only_a_new_cluster_until_its_destination_is_known_to_
     for (_, _, survey, plan), usual in cases_with_backup():
         if usual.rule == "new" and survey.archive.has_timeline is not False:
             assert plan.action is Action.WAIT
-            assert re.search("/archive.*restore the cluster.*another destination", plan.reason)
+            remedy = "restore the cluster.*another destination"
+            if survey.archive.missing_mount:
+                remedy = "/mnt: mount that volume.*--backup-mount-point"
+            assert re.search(f"/archive.*{remedy}", plan.reason)
             assert survey.archive.error in plan.reason
         else:
             assert plan == usual

@@ -53,6 +53,14 @@ def _unless_backup_exists(survey: Survey) -> Plan:
     archive = survey.archive
     if archive is None or archive.has_timeline is False:
         return _BOOTSTRAP
+    if archive.missing_mount:
+        reason = (
+            f"it has no data, and cannot tell whether {archive.url} holds the backup of a cluster "
+            f"while nothing is mounted at {archive.missing_mount}: mount that volume; if the "
+            "backup does not belong on it, correct or clear --backup-mount-point (`util cluster "
+            "install` sets it in trioetcd.service.d/backup.conf)"
+        )
+        return Plan(Action.WAIT, "backup-unmounted", reason, is_warning=True)
     ways_on = (
         "start a member that has the data, or stop this one, move its data directory away, and "
         "restore the cluster (see trioetcd manual backup 'Restore a cluster'); to begin an empty "
