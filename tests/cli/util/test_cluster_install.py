@@ -14,6 +14,7 @@ from tests.cli.util.trees import tree
 from trioetcd.actors.backup.layout import History
 from trioetcd.actors.cluster.member import cluster_id, member_id
 from trioetcd.cli.errors import CommandFailed
+from trioetcd.cli.util.cluster.contents import BACKUP_DROP_IN
 from trioetcd.cli.util.cluster.installation import Host, Installation, read_folder
 from trioetcd.cli.util.cluster.trial import try_settings
 from trioetcd.wire.net.network import Address, RealNetwork
@@ -29,7 +30,7 @@ class FakeHost(Host):
         self.commands: list[str] = []
         self.failing = "nothing"
         self.has_user = False
-        self.has_mount = True
+        self.mount_point = "/mnt"
         self.states: list[str] = []  # of the service, until the member serves its metrics
         for directory in ("etc/systemd/system", "var/lib", "mnt/backup"):
             (root / directory).mkdir(parents=True)
@@ -37,8 +38,8 @@ class FakeHost(Host):
     def path(self, absolute: str) -> Path:
         return self.root / absolute.lstrip("/")
 
-    def is_mounted(self, directory: str) -> bool:
-        return self.has_mount
+    def mount_point_of(self, directory: str) -> str:
+        return self.mount_point
 
     def has_metrics(self, address: Address) -> bool:
         return not self.states
@@ -70,7 +71,7 @@ def folder(run, tmp_path, monkeypatch) -> Path:
 
 
 def install(host: Host, folder: Path, program: Path = PROGRAM) -> Installation:
-    installation = Installation(host, read_folder(folder, program), program)
+    installation = Installation(host, read_folder(host, folder, program), program)
     installation.install(is_behind_nat=False)
     return installation
 
@@ -105,6 +106,33 @@ def test_the_units_name_the_program_the_member_and_the_backup(host, folder):
     assert not any("/opt/trioetcd/bin" in unit for unit in units.values())
 
 
+@pytest.mark.parametrize(
+    ("point", "in_unit"),
+    [("/mnt/backup", "/mnt/backup"), ("/mnt", "/mnt"), ('/a "b" 5%', r"/a \"b\" 5%%")],
+)
+@pytest.mark.parametrize("is_from_earlier_release", [False, True])
+def test_the_member_gets_the_backups_mount_point_and_the_unit_does_not_depend_on_it(
+    host, folder, point, in_unit, is_from_earlier_release
+):
+    if is_from_earlier_release:
+        (folder / "systemd" / BACKUP_DROP_IN).write_text("[Service]\nReadWritePaths=-/mnt/backup\n")
+    host.mount_point = point
+    install(host, folder)
+    assert host.path(f"/etc/systemd/system/{BACKUP_DROP_IN}").read_text().splitlines() == [
+        "[Service]",
+        f'Environment="ETCD_BACKUP_MOUNT_POINT={in_unit}"',
+        "ReadWritePaths=-/mnt/backup",
+    ]
+
+
+def test_a_single_member_with_a_local_backup_waits_for_no_mount(host, folder, run):
+    run("cluster", "init", "single", "a=127.0.0.1", "--backup-to=/mnt/backup")
+    host.mount_point = "/"
+    install(host, Path("single/machines/a"))
+    drop_in = host.path(f"/etc/systemd/system/{BACKUP_DROP_IN}").read_text()
+    assert '"ETCD_BACKUP_MOUNT_POINT=/"' in drop_in
+
+
 def test_the_hourly_unit_has_the_commands_of_the_shipped_one(folder):
     """Its pruning relies on the names that it gives to the snapshots."""
     written, shipped = (
@@ -120,7 +148,7 @@ def test_the_sandbox_shows_a_program_in_a_home_directory(host, folder):
     unit = host.path("/etc/systemd/system/trioetcd.service").read_text()
     assert "ProtectHome=tmpfs\nBindReadOnlyPaths=/home/alice/bin" in unit
     with pytest.raises(CommandFailed, match="without spaces"):
-        read_folder(folder, Path("/opt/my tools/trioetcd"))
+        read_folder(host, folder, Path("/opt/my tools/trioetcd"))
 
 
 def test_only_a_joining_member_has_to_get_ready(host, folder, run, monkeypatch, tmp_path):
@@ -179,7 +207,7 @@ def test_a_second_run_is_refused_unless_the_first_was_cut_short(host, folder):
 
 
 def test_the_backups_directory_has_to_be_mounted(host, folder):
-    host.has_mount = False
+    host.mount_point = "/"
     with pytest.raises(CommandFailed, match="root file system"):
         install(host, folder)
     host.path("/mnt/backup").rmdir()
@@ -214,12 +242,12 @@ def test_a_failed_step_leaves_the_machine_as_it_was(host, folder, failing, had_u
     assert (tree(host.root), host.has_user) == (before, had_user)
 
 
-def test_a_wrong_or_damaged_folder_is_refused(folder):
+def test_a_wrong_or_damaged_folder_is_refused(host, folder):
     with pytest.raises(CommandFailed, match="not a machine's folder"):
-        read_folder(folder.parent.parent, PROGRAM)
+        read_folder(host, folder.parent.parent, PROGRAM)
     shutil.copy(folder / "certs/a-key.pem", folder / "peer-certs")
     with pytest.raises(CommandFailed, match=r"peer-certs/a-key\.pem holds a key that matches none"):
-        read_folder(folder, PROGRAM)
+        read_folder(host, folder, PROGRAM)
 
 
 PEER_URL = "http://127.0.0.1:2380"

@@ -52,6 +52,7 @@ def _install(machines: Sequence[Machine]) -> None:
     _check_refusal(second, first)
     for section in ("Start the members", "Check the cluster"):
         manual.follow("install.md", section, machines)
+    first.shell("systemctl show -p Environment trioetcd | grep 'ETCD_BACKUP_MOUNT_POINT=/mnt$'")
 
 
 def _copy_program(machine: Machine) -> None:

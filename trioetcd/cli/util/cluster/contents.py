@@ -28,6 +28,7 @@ UNITS = "systemd"
 SERVICE, SNAPSHOT_SERVICE = "trioetcd.service", "trioetcd-backup.service"
 UNIT_NAMES = (SERVICE, SNAPSHOT_SERVICE, "trioetcd-backup.timer")
 BACKUP_DROP_IN = f"{SERVICE}.d/backup.conf"
+MOUNT_POINT = "ETCD_BACKUP_MOUNT_POINT"
 _ALGORITHM = "ecdsa"
 
 type Files = dict[str, bytes]
@@ -130,6 +131,17 @@ def is_secret(path: str) -> bool:
     return path.endswith(("-key.pem", ROOT_PASSWORD, ".env"))
 
 
+def with_mount_point(drop_in: str, point: str) -> str:
+    """The backup's drop-in, with this mount point in place of any earlier one.
+
+    The member waits for the mount itself, and only before it begins a new cluster.  With
+    RequiresMountsFor=, a file server's outage would also stop a member that has data.
+    """
+    kept = "".join(f"{line}\n" for line in drop_in.splitlines() if MOUNT_POINT not in line)
+    setting = _quoted(f"{MOUNT_POINT}={point}").replace("%", "%%")  # systemd expands a single %
+    return kept.replace("[Service]\n", f"[Service]\nEnvironment={setting}\n", 1)
+
+
 def _units(machine: Machine, variables: Variables) -> dict[str, str]:
     shipped = Path(__file__).with_name(UNITS)
     units = {name: (shipped / name).read_text(encoding="utf-8") for name in UNIT_NAMES}
@@ -141,7 +153,9 @@ def _units(machine: Machine, variables: Variables) -> dict[str, str]:
         .replace("ETCDCTL_USER=\n", f"ETCDCTL_USER={ROOT}\n")
     )
     if directory := settings.backup_directory(variables):
-        units[BACKUP_DROP_IN] = f"[Service]\nReadWritePaths=-{directory}\n"
+        drop_in = f"[Service]\nReadWritePaths=-{directory}\n"
+        # Only `install` can see whether the mount point is a directory further up.
+        units[BACKUP_DROP_IN] = with_mount_point(drop_in, directory)
     return units
 
 
@@ -150,5 +164,5 @@ def _pair_files(folder: str, name: str, pair: KeyPair) -> Files:
 
 
 def _quoted(value: object) -> str:
-    """A YAML string, even for a name such as `no`."""
+    """A string for YAML, even for a name such as `no`, or one word of a unit."""
     return json.dumps(str(value), ensure_ascii=False)

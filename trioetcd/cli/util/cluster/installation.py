@@ -23,12 +23,12 @@ import trioetcd
 from trioetcd.cli.errors import CommandFailed
 from trioetcd.cli.util.certificate_files import Inspection
 from trioetcd.cli.util.cluster import contents, settings, trial
-from trioetcd.cli.util.cluster.contents import SERVICE, SETTINGS, UNITS
+from trioetcd.cli.util.cluster.contents import BACKUP_DROP_IN, SERVICE, SETTINGS, UNITS
 from trioetcd.cli.util.cluster.directory import PUBLIC, text_of
 from trioetcd.cli.util.cluster.settings import CONFIGURATION, PLAIN_WORD, ROOT_PASSWORD
 from trioetcd.wire.net.network import Address, parse_url, reason
 from trioetcd.wire.support.durable_files import PRIVATE, make_directory, write_files
-from trioetcd.wire.support.portability import os_files
+from trioetcd.wire.support.portability import os_files, os_mounts
 
 USER = "etcd"
 # Distributions give out system IDs from 100 upwards and from 999 downwards, so the next free one
@@ -57,11 +57,8 @@ class Host:
     def path(self, absolute: str) -> Path:
         return Path(absolute)
 
-    def is_mounted(self, directory: str) -> bool:
-        """Whether a directory lies on another mount than the root directory."""
-        table = Path("/proc/self/mountinfo").read_text(errors="replace")
-        points = {line.split()[4] for line in table.splitlines()} - {"/"}
-        return _is_within(os.path.realpath(directory), points)
+    def mount_point_of(self, directory: str) -> str:
+        return os_mounts.mount_point_of(directory)
 
     def has_metrics(self, address: Address) -> bool:
         """Whether the member serves metrics, as it does once it has opened all of its files."""
@@ -125,8 +122,11 @@ class Folder:
         return "ETCD_JOIN" in self.variables
 
 
-def read_folder(folder: Path, program: Path) -> Folder:
-    """Read a machine's folder, and give its units this program.  Raises CommandFailed, OSError."""
+def read_folder(host: Host, folder: Path, program: Path) -> Folder:
+    """Read a machine's folder, and give its units this program and the backup's mount point.
+
+    Raises CommandFailed, OSError.
+    """
     text = text_of(folder / SETTINGS) if (folder / SETTINGS).exists() else ""
     variables = settings.parse_settings(text, str(folder / SETTINGS))
     if not (name := variables.get("ETCD_NAME")):
@@ -145,9 +145,12 @@ def read_folder(folder: Path, program: Path) -> Folder:
             )
         files |= certificates
     placed = {f"{CONFIGURATION}/{path}": data for path, data in files.items()}
-    drop_ins = [contents.BACKUP_DROP_IN] if settings.backup_directory(variables) else []
-    for unit in (*contents.UNIT_NAMES, *drop_ins):
-        placed[f"{UNIT_DIRECTORY}/{unit}"] = _for(program, text_of(folder / UNITS / unit)).encode()
+    units = {unit: text_of(folder / UNITS / unit) for unit in contents.UNIT_NAMES}
+    if backup := settings.backup_directory(variables):
+        drop_in = text_of(folder / UNITS / BACKUP_DROP_IN)
+        units[BACKUP_DROP_IN] = contents.with_mount_point(drop_in, host.mount_point_of(backup))
+    for unit, unit_text in units.items():
+        placed[f"{UNIT_DIRECTORY}/{unit}"] = _for(program, unit_text).encode()
     return Folder(variables, placed | {f"{CONFIGURATION}/{SETTINGS}": text.encode()})
 
 
@@ -260,7 +263,7 @@ class Installation:
         if not self._host.path(directory).is_dir():
             raise CommandFailed(f"the backup's directory {directory} is missing: mount it first")
         has_peers = self._folder.joins or "," in variables.get("ETCD_INITIAL_CLUSTER", "")
-        if has_peers and not self._host.is_mounted(directory):
+        if has_peers and self._host.mount_point_of(directory) == "/":
             raise CommandFailed(
                 f"the backup's directory {directory} is on this machine's root file system, which "
                 "the other members do not share: mount it first"

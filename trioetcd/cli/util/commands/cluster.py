@@ -63,9 +63,9 @@ def install(invocation: Invocation) -> None:
     path = Path(invocation.only_argument("cluster install requires this machine's folder"))
     if portability.NAME != "linux" or not os_files.is_root():
         raise CommandFailed("cluster install has to run as root, on Linux with systemd")
-    program = executable()
-    folder = read_folder(path, program)
-    installation = Installation(Host(), folder, program)
+    host, program = Host(), executable()
+    folder = read_folder(host, path, program)
+    installation = Installation(host, folder, program)
     with unwinding_on_signals():
         installation.install(is_behind_nat=invocation.parsed.is_on("behind-nat"))
     invocation.print(f"installed {folder.name}, with its settings in {settings.CONFIGURATION}\n")
