@@ -31,7 +31,7 @@ from trioetcd.wire.pb import etcdserverpb
 DEFAULT_MAX_TXN_OPS = 128
 
 # The storage quota, and the bytes that a request costs of it by etcd's formula.
-DEFAULT_BYTES = 2 * 1024**3  # the quota without --quota-backend-bytes
+DEFAULT_QUOTA_BYTES = 2 * 1024**3  # the quota without --quota-backend-bytes
 LEASE_BYTES = 64  # the cost of one lease
 KEY_BYTES = 256  # the cost of one revision, in addition to its key and value
 

@@ -8,7 +8,7 @@ from pathlib import Path
 from platform import python_implementation, python_version
 
 from trioetcd.actors.cluster.initial_cluster import format_initial_cluster
-from trioetcd.actors.mvcc.checks import DEFAULT_BYTES
+from trioetcd.actors.mvcc.checks import DEFAULT_QUOTA_BYTES
 from trioetcd.cli.log_output import LineLog
 from trioetcd.server.config.server import ServerConfig
 from trioetcd.wire.go import show_duration
@@ -64,7 +64,7 @@ def _fields(config: ServerConfig, is_new: bool) -> dict[str, object]:
         "initial_cluster": format_initial_cluster(node.initial_cluster) if is_first else "",
         "initial_cluster_state": "new" if cluster.is_new and not node.join else "existing",
         "initial_cluster_token": node.cluster_token if is_first else "",
-        "quota_backend_bytes": node.quota_bytes or DEFAULT_BYTES,
+        "quota_backend_bytes": node.quota_bytes or DEFAULT_QUOTA_BYTES,
         "max_request_bytes": node.max_request_bytes,
         "max_concurrent_streams": listen.limits.concurrent_streams,
         "pre_vote": node.pre_vote,

@@ -6,7 +6,7 @@ from dataclasses import dataclass, field
 from trioetcd.actors.backend.backend import Backend
 from trioetcd.actors.backend.buckets import CONF_STATE, FINISHED_COMPACTION, META
 from trioetcd.actors.cluster.member import conf_state_from_json
-from trioetcd.actors.mvcc.checks import DEFAULT_BYTES
+from trioetcd.actors.mvcc.checks import DEFAULT_QUOTA_BYTES
 from trioetcd.actors.mvcc.store import Store
 from trioetcd.actors.raft.types import NO_SNAPSHOT, ConfState, Entry, HardState, SnapshotMetadata
 from trioetcd.actors.wal.disk import Disk, DiskFull
@@ -124,5 +124,5 @@ def log_quota(size: int, log: Log) -> None:
         log.info("disabled backend quota", quota_name=name, quota_size_bytes=size)
         return
     message = "enabled backend quota" if size else "enabled backend quota with default value"
-    size = size or DEFAULT_BYTES
+    size = size or DEFAULT_QUOTA_BYTES
     log.info(message, quota_name=name, quota_size_bytes=size, quota_size=show_size(size))

@@ -17,7 +17,7 @@ from trioetcd.actors.apply.alarms import Alarms
 from trioetcd.actors.backend.errors import DatabaseDamaged
 from trioetcd.actors.cluster.membership import Membership
 from trioetcd.actors.kernel import Reply
-from trioetcd.actors.mvcc.checks import DEFAULT_BYTES
+from trioetcd.actors.mvcc.checks import DEFAULT_QUOTA_BYTES
 from trioetcd.actors.raft.status import RaftStatus
 from trioetcd.server.api.pipeline.permissions import Permissions
 from trioetcd.server.api.pipeline.reopened_streams import ReopenedStreams
@@ -340,7 +340,7 @@ class StorageQuota:
         A replica has no quota: the voters check theirs when they apply its writes.
         """
         self._is_replica = is_replica
-        self.limit_bytes = DEFAULT_BYTES if limit_bytes == 0 else limit_bytes
+        self.limit_bytes = DEFAULT_QUOTA_BYTES if limit_bytes == 0 else limit_bytes
         self._size = size
         self._puts = puts
         self._puts_seen = 0
