@@ -149,7 +149,7 @@ class OutvotedHandover:
                 for duty in [self._hand_over] if is_outvoted else duties:
                     tasks.start_soon(duty, term)
                 while self.gate.is_outvoted == is_outvoted:
-                    await self.gate.damage_changed.wait()
+                    await self.gate.refusal_changed.wait()
 
     async def _hand_over(self, term: int) -> None:
         """Successors are tried at random, because any of them may be outvoted or damaged, too."""

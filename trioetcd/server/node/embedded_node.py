@@ -128,7 +128,7 @@ async def ending_with(node: ServingNode, *, is_embedded: bool) -> AsyncIterator[
     async def look_for_other_histories() -> None:
         gate = node.parts.gate
         while not (gate.damage and gate.refusal is OtherHistory):
-            await gate.damage_changed.wait()
+            await gate.refusal_changed.wait()
         node.end_block(f"the member has stopped: {gate.damage}")
 
     try:

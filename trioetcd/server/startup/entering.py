@@ -109,7 +109,7 @@ class Entrance:
         while True:
             give_up_at = min(scope.deadline, trio.current_time() + self._settings.request_timeout)
             scope.deadline = give_up_at if self._gate.is_refusing else math.inf
-            await self._gate.damage_changed.wait()
+            await self._gate.refusal_changed.wait()
 
     async def _limit_replica_wait(self, scope: trio.CancelScope) -> None:
         while True:

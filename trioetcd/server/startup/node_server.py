@@ -241,7 +241,7 @@ async def _announce(
     """Wait until the member serves, and say so."""
     await node.has_entered.wait()
     while node.parts.gate.is_refusing:
-        await node.parts.gate.damage_changed.wait()
+        await node.parts.gate.refusal_changed.wait()
     if node.parts.removed.is_set():
         return
     log.info(

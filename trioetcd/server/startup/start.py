@@ -121,7 +121,7 @@ async def _until_log_is_whole(node: RunningNode) -> None:
     gate = node.parts.gate
     async with move_on_when(node.stopped):
         while gate.damage and gate.refusal is LogIncomplete:
-            await gate.damage_changed.wait()
+            await gate.refusal_changed.wait()
 
 
 @contextmanager

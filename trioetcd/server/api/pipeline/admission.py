@@ -86,7 +86,7 @@ class Gate:
         self.is_aside = False  # it applies no entries, for lack of disk space
         self.is_outvoted = False  # a majority of the voters has other keys
         self.awaits_auth = False  # its cluster may be new, and has yet to enable authentication
-        self.damage_changed = trio.Event()  # set and replaced when a reason to refuse changes
+        self.refusal_changed = trio.Event()  # set and replaced when a reason to refuse changes
         self._suspect_damage = suspect_damage
         self._status = status
         self._membership = membership
@@ -131,12 +131,12 @@ class Gate:
                 self.close_streams(MemberDiffers)
 
     def _announce_change(self) -> None:
-        self.damage_changed.set()
-        self.damage_changed = trio.Event()
+        self.refusal_changed.set()
+        self.refusal_changed = trio.Event()
 
     async def until_undamaged(self) -> None:
         while self.damage:
-            await self.damage_changed.wait()
+            await self.refusal_changed.wait()
 
     def close_streams(self, reason: type[EtcdError]) -> None:
         """Abort all streams."""

@@ -42,7 +42,7 @@ class HealthService:
         request = parse_streamed(healthpb.HealthCheckRequest, await stream.receive() or b"")
         unknown, sent = _Response(status=_Response.SERVICE_UNKNOWN), None
         while True:
-            changed = self._gate.damage_changed
+            changed = self._gate.refusal_changed
             status = unknown if request.service else self._status()
             if status != sent:
                 await stream.send(status.SerializeToString())
