@@ -186,7 +186,9 @@ async def accepting(
     access = OriginPolicy(
         node.web.handle,
         LateGateway(node.services.registry, limits.message_bytes, node.parts.clients),
-        names_count=lambda: node.parts.settings.client_cert_auth and node.parts.auth.enabled,
+        is_common_name_user=lambda: (
+            node.parts.settings.client_cert_auth and node.parts.auth.enabled
+        ),
     )
     answers = Answers(
         node.services.registry,

@@ -9,7 +9,7 @@ from typing import TYPE_CHECKING, Protocol
 import trio
 
 from trioetcd.actors.kernel import ActorState, Child, Restart, Strategy, Supervisor, TreeNode
-from trioetcd.server.api.roster.connections import Door, Roster
+from trioetcd.server.api.roster.connections import PortRoster, Roster
 from trioetcd.server.node.listening import Bound, bound
 from trioetcd.server.peer.dialing.tunnels import TunnelListeners
 from trioetcd.server.peer.protocol import MAX_MESSAGE_BYTES
@@ -264,13 +264,15 @@ def protocols_of(answers: Answers, log: Log, tls: ServerTLS | None = None) -> Pr
     )
     if answers.roster is None:
         return Protocols(connections.http2, connections.http1)
-    door = Door(answers.roster, tls)
-    http2, http1 = (partial(_visit, door, one) for one in (connections.http2, connections.http1))
-    return Protocols(http2, http1, door.reject)
+    roster = PortRoster(answers.roster, tls)
+    http2, http1 = (
+        partial(_serve_in_roster, roster, one) for one in (connections.http2, connections.http1)
+    )
+    return Protocols(http2, http1, roster.reject)
 
 
-async def _visit(
-    door: Door,
+async def _serve_in_roster(
+    roster: PortRoster,
     serve: ServeStream,
     stream: trio.abc.Stream,
     peer: Peer,
@@ -278,11 +280,11 @@ async def _visit(
     lifecycle: ConnectionLifecycle,
 ) -> None:
     """Serve a connection, which is in the roster meanwhile."""
-    peer, visit = door.enter(peer)
+    peer, record = roster.enter(peer)
     try:
         await serve(stream, peer, initial, lifecycle)
     finally:
-        visit.close()
+        record.close()
 
 
 def make_port(

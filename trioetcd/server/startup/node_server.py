@@ -214,7 +214,7 @@ def _client_answers(config: ServerConfig, node: RunningNode) -> tuple[Answers, A
         gateway if config.http.gateway else None,
         origins=config.http.cors,
         hosts=config.http.host_whitelist,
-        names_count=lambda: config.node.client_cert_auth and node.parts.auth.enabled,
+        is_common_name_user=lambda: config.node.client_cert_auth and node.parts.auth.enabled,
     )
     endpoints = not_found if listen.client_http_urls else access.handle
     refuse_body = plain_refusal if listen.client_http_urls else access.refuse_body

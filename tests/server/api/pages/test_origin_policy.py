@@ -62,7 +62,7 @@ async def test_an_options_request_gets_only_cors_headers():
 async def test_the_gateway_rejects_a_certificate_whose_common_name_it_would_ignore():
     """etcd's CVE of a gateway that calls in its own name: who has one must use gRPC."""
     counts = True
-    access = OriginPolicy(pages, gateway_of(Registry()), names_count=lambda: counts)
+    access = OriginPolicy(pages, gateway_of(Registry()), is_common_name_user=lambda: counts)
 
     async def status(path: str, name: str) -> int:
         peer = Peer(secure=True, common_name=name)

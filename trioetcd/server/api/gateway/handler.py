@@ -3,6 +3,9 @@
 Calls run the same methods as calls over gRPC.  The responses of a stream are lines, sent as they
 arrive; its requests are the JSON values in the body.  Clients that send more requests later use a
 WebSocket.
+
+A response counts in a backlog until its client has read it.  Over HTTP/2, `HTTPRequest.holder` is
+the request's share of its connection's backlog.  Over HTTP/1.1, the holder is None.
 Source: grpc-gateway runtime (handler.go, errors.go, context.go); grpc-websocket-proxy.
 """
 
@@ -43,9 +46,9 @@ from trioetcd.wire.grpc.server.service import Context, Method, Registry, stamped
 from trioetcd.wire.http import HTTPRequest, HTTPResponse, ResponseHolder
 from trioetcd.wire.pb.etcdserverpb import TxnRequest
 
-# Of a body that is converted at once; a longer one takes turns.
+# The JSON values and the bytes of a body that is decoded at once; a longer one takes turns.
 STEP_VALUES, STEP_BYTES = 2000, 128 << 10
-BYTES_PER_VALUE = 8  # of the largest request, for each JSON value that a body may have
+BYTES_PER_VALUE = 8  # a body may have one JSON value for so many bytes of the request limit
 
 _TEXT = (b"content-type", b"text/plain; charset=utf-8")
 _NO_SNIFFING = (b"x-content-type-options", b"nosniff")
@@ -73,8 +76,9 @@ class Gateway:
         self._clients = clients
         self._registry = registry
         self._message_bytes = message_bytes
-        self._unconverted = Backlog()  # see `_Conversion`
-        self._unconverted.long = Account(LONG_BYTES, both_ends=True)  # of many clients
+        # The lists of all clients over HTTP/1.1 that have been read, and are not JSON yet.
+        self._unconverted = Backlog()
+        self._unconverted.long = Account(LONG_BYTES, both_ends=True)
         self._encoders = FairLimiter(sys.maxsize, LISTS_AT_ONCE)  # each copies its response
         self._decoders = FairLimiter(LISTS_AT_ONCE)  # each holds an object for every value
 
@@ -101,8 +105,8 @@ class Gateway:
                 unary = partial(self._unary, route, method, context, convert, None)
                 live = LiveStream(context, self._registry.backlogs)
                 decode = partial(self._decode, route, context, read_values)
-                talk = WebSocketCall(method, route, live, convert, decode, unary)
-                return HTTPResponse(websocket=talk.run, long_lived=True, stop=talk.stop)
+                session = WebSocketCall(method, route, live, convert, decode, unary)
+                return HTTPResponse(websocket=session.run, long_lived=True, stop=session.stop)
             if route.is_client_streaming:
                 requests = await self._requests_in(route, context, request.body)
                 if len(requests) == 1 and self._is_unary(method, context):
@@ -132,6 +136,7 @@ class Gateway:
         """
         if method.each_message is None or wants_leader(context.metadata):
             return False
+        # This only asks whether the stream would be admitted, so it is released at once.
         is_admitted = self._registry.admit(context, abort := lambda _: None)
         self._registry.release(abort)
         return is_admitted
@@ -159,7 +164,8 @@ class Gateway:
     ) -> bytes:
         """Make a unary call, and return its response as JSON.  Raises EtcdError."""
         conversion = _Conversion(self._unconverted)
-        # Over HTTP/2, and for a lock or an election, the call may wait for a client.
+        # A large request counts against the limit on uploads while its call runs.  The exceptions
+        # may wait for a client for any time: a call over HTTP/2, a lock, and an election.
         is_upload = len(payload) > LARGE_BYTES and holder is None and not route.waits
         try:
             with self._registry.uploads.holding(len(payload)) if is_upload else nullcontext():
@@ -200,7 +206,7 @@ class Gateway:
         """
         limit = self._message_bytes
 
-        def convert() -> Slices[None]:
+        def decode() -> Slices[None]:
             for value in read(body):
                 data = (yield from from_json(route.request, value)).SerializeToString()
                 if len(data) > limit:
@@ -210,9 +216,10 @@ class Gateway:
 
         values = count_values(body) if len(body) > STEP_VALUES else 0
         if values <= STEP_VALUES and len(body) <= STEP_BYTES:
-            run_to_end(convert())
+            run_to_end(decode())
         elif values <= limit // BYTES_PER_VALUE:
-            slices = (None for _ in islice(convert(), 0, None, PIECE_MESSAGES))
+            # `decode` pauses after each element of a list, and one turn takes many of them.
+            slices = (None for _ in islice(decode(), 0, None, PIECE_MESSAGES))
             with self._registry.uploads.holding(len(body)):
                 await self._in_turns(self._decoders, context, slices)
         elif route.request is TxnRequest:
@@ -239,8 +246,9 @@ def _first_value(body: bytes) -> list[object]:
 class _Conversion:
     """The `ResponseHolder` of a call over HTTP/1.1, whose connection has no other calls.
 
-    Such calls share a backlog, of lists that are not converted yet: JSON is much slower to make
-    than a list.  It depends on no client's reading.
+    JSON is much slower to make than a list, so lists could pile up before they are converted.
+    All such calls therefore share one backlog, in which a list counts until it is JSON.  That
+    backlog drains even if no client reads.
     """
 
     def __init__(self, backlog: Backlog) -> None:
@@ -261,11 +269,11 @@ class _Conversion:
 # -- Headers
 
 
-def _streamed_response(method: Method, player: StreamedCall) -> HTTPResponse:
+def _streamed_response(method: Method, call: StreamedCall) -> HTTPResponse:
     """A stream whose requests are all in the body.  Except for a watch, it closes by itself."""
     if method.each_message is not None:
-        return HTTPResponse(stream_body=player.respond)
-    return HTTPResponse(stream_body=player.respond, long_lived=method.long_lived, stop=player.stop)
+        return HTTPResponse(stream_body=call.respond)
+    return HTTPResponse(stream_body=call.respond, long_lived=method.long_lived, stop=call.stop)
 
 
 def _without_websocket(request: HTTPRequest) -> HTTPRequest:

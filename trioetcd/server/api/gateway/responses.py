@@ -89,6 +89,7 @@ class GatewayStream(BufferedStream):
         self._count()
 
     def _count(self) -> None:
+        """Tell the backlog how much this stream holds; a decrease counts as read by the client."""
         if self._is_closed:
             return
         account = self._backlog.streams
@@ -121,7 +122,10 @@ class GatewayStream(BufferedStream):
         return None
 
     async def _next_events(self, convert: ToJSON) -> bytes:
-        """A piece is by itself a response that has only events."""
+        """The events of the next piece, followed by a comma, or by the end of the line.
+
+        A piece is by itself a response that has only events, so the text around them is cut off.
+        """
         piece = self._rest.popleft()
         self._in_progress, end = len(piece), b"," if self._rest else b"]}}\n"
         text = (await convert(piece)).partition(_EVENTS)[2].removesuffix(b"]}") + end

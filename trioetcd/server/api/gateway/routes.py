@@ -27,16 +27,22 @@ def _routes(service: str, module: object, **methods: tuple[str, str]) -> dict[st
     """
     found = {}
     for method, (paths, request) in methods.items():
-        kind = method in _STREAMS, method in _LISTENS, method in _WAITS
         response = getattr(module, request.removesuffix("Request") + "Response")
-        made = Route(f"/{service}/{method}", getattr(module, request), response, *kind)
+        made = Route(
+            f"/{service}/{method}",
+            getattr(module, request),
+            response,
+            streams=method in _STREAMS,
+            is_client_streaming=method in _CLIENT_STREAMS,
+            waits=method in _WAITS,
+        )
         found.update({f"/v3/{path}": made for path in paths.split()})
     return found
 
 
-_LISTENS = {"Watch", "LeaseKeepAlive"}
+_CLIENT_STREAMS = {"Watch", "LeaseKeepAlive"}
 _WAITS = {"Lock", "Campaign"}
-_STREAMS = {*_LISTENS, "Snapshot", "Observe"}
+_STREAMS = {*_CLIENT_STREAMS, "Snapshot", "Observe"}
 
 ROUTES: dict[str, Route] = {
     **_routes(

@@ -44,11 +44,11 @@ class WebSocketCall:
         self._rest = b""  # the start of an incomplete document
         self._pieces = 0  # messages that belong to it
         self._stream = stream
-        self._player = StreamedCall(method, convert, stream)
+        self._streamed_call = StreamedCall(method, convert, stream)
 
     def stop(self) -> None:
         """Close the connection at shutdown; a call in progress gets an error first."""
-        self._player.stop()
+        self._streamed_call.stop()
         self._stream.feed_eof()
 
     async def run(self, socket: WebSocket) -> None:
@@ -58,7 +58,7 @@ class WebSocketCall:
             if self._stream.error is not None:  # shutdown began before a request arrived
                 pass
             elif self._route.streams:
-                await self._player.respond(LineSender(socket))
+                await self._streamed_call.respond(LineSender(socket))
             else:
                 await self._serve_unary(socket)
             nursery.cancel_scope.cancel()
@@ -76,7 +76,12 @@ class WebSocketCall:
         await socket.send(document)
 
     async def _read_requests(self, socket: WebSocket, everything: trio.CancelScope) -> None:
-        """Read requests until the client disconnects, or sends a malformed document."""
+        """Pass on requests until the client disconnects, which cancels `everything`.
+
+        A malformed or oversized first document is refused, and ends the call.  Later on, an
+        oversized document ends the stream with its error.  A malformed one only ends the requests,
+        so that responses continue, and whatever the client sends after it is discarded.
+        """
         try:
             while await self._feed(await socket.receive(self._rest)):
                 pass
@@ -86,7 +91,7 @@ class WebSocketCall:
             if not self._stream.begun.is_set():
                 await socket.send(error_json(refusal))
                 everything.cancel()
-            elif error is refusal:
+            elif isinstance(error, EtcdError):
                 self._stream.end(refusal)
         self._stream.feed_eof()
         with suppress(TooManyRequests):
@@ -95,7 +100,7 @@ class WebSocketCall:
         everything.cancel()
 
     async def _feed(self, text: bytes | None) -> bool:
-        """Pass on the complete documents of a text; False without one.  Raises as `Decode`."""
+        """Pass on a text's complete documents; False at the socket's end.  Raises as `Decode`."""
         if text is None:
             return False
         requests: list[bytes] = []

@@ -27,6 +27,7 @@ APPLY_SECONDS = 0.1  # etcd's defaults
 REQUEST_SECONDS = 0.3
 MAX_LINES = 20  # in WINDOW_SECONDS; further ones are counted, to spare a slow disk
 WINDOW_SECONDS = 1.0
+NO_RESPONSE = -1  # the logged size of a response that is refused, or is not made yet
 
 
 class SlowRequestLog:
@@ -58,7 +59,7 @@ class SlowRequestLog:
         """Log the proposals of one chunk, which were slow; without results, all were refused."""
         now = trio.current_time()
         first = results[0] if results else None
-        size = len(first[1]) if isinstance(first, tuple) else -1
+        size = len(first[1]) if isinstance(first, tuple) else NO_RESPONSE  # (revision, body)
         more: dict[str, object] = {
             "stages": {name: show(took) for name, took in timing.durations(now).items()}
         }
@@ -71,7 +72,7 @@ class SlowRequestLog:
         more: dict[str, object] = {"stages": {"read index": show(seconds)}}
         if len(calls) > 1:
             more["others in the batch"] = len(calls) - 1
-        self._request(calls[0], seconds, -1, more)
+        self._request(calls[0], seconds, NO_RESPONSE, more)
 
     def watch(self, registry: Registry) -> None:
         """Time the unary methods that run in tasks.  Call it before the registry is served."""
@@ -86,7 +87,7 @@ class SlowRequestLog:
 
         async def run(call: UnaryCall) -> bytes:
             began = trio.current_time()
-            size = -1
+            size = NO_RESPONSE
             try:
                 response = await handler(call)
                 size = len(response)

@@ -99,7 +99,11 @@ class RevisionsPage:
         self._unix_seconds = unix_seconds
 
     async def __call__(self, request: HTTPRequest) -> HTTPResponse:
-        """`at` in Unix seconds, or `ago` in seconds before now."""
+        """The revision `at` a Unix time, or so many seconds `ago`.
+
+        For a time before the record of revision times begins, the response has no revision.  The
+        status is 409 if the time lies in a gap of the record, or if clocks disagree about it.
+        """
         await trio.lowlevel.checkpoint()
         await self._settle()
         asked, times, now = parse_qs(request.query), self._times, self._unix_seconds()

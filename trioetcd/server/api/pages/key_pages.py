@@ -104,7 +104,7 @@ class KeyPages:
         return "".join(pieces), place
 
     def _read_slice(self, place: Place, stop: bytes | None) -> tuple[list[KeyUsage], Place | None]:
-        self._require_whole()
+        self._require_trusted_data()
         try:
             return read_slice(self.store, place, stop)
         except DatabaseDamaged as error:
@@ -180,7 +180,7 @@ class KeyPages:
         return sides
 
     def _compacted_changes(self, revision: int, sub: int) -> list[Event]:
-        self._require_whole()
+        self._require_trusted_data()
         if revision != self.store.compact_revision:
             raise _Refused(HTTPStatus.CONFLICT, "the store was compacted again")
         if revision == NEVER_COMPACTED:
@@ -194,13 +194,13 @@ class KeyPages:
         """Catch up with the cluster, and return the caller.  Raises _Refused."""
         with trio.move_on_after(CATCH_UP_SECONDS), suppress(EtcdError):
             await self.catch_up()
-        self._require_whole()
+        self._require_trusted_data()
         try:
             return await self.permissions.require_read(context_of(request), key, end)
         except EtcdError as error:
             raise _Refused(HTTPStatus.FORBIDDEN, error) from error
 
-    def _require_whole(self) -> None:
+    def _require_trusted_data(self) -> None:
         if self.gate.damage or self.gate.awaits_auth:
             raise _Refused(HTTPStatus.SERVICE_UNAVAILABLE, self.gate.damage or AWAITS_AUTH)
         if self.gate.is_outvoted:

@@ -42,18 +42,18 @@ class OriginPolicy:
         *,
         origins: Collection[str] = (),
         hosts: Collection[str] = (ANY,),
-        names_count: Callable[[], bool] = lambda: False,
+        is_common_name_user: Callable[[], bool] = lambda: False,
     ) -> None:
         """`origins` may call from scripts, and `hosts` may be named in plain HTTP; ANY means all.
 
-        `names_count` returns whether a certificate's common name identifies a user.  The gateway
-        cannot pass that user on, so it then rejects clients with such a certificate.
+        `is_common_name_user` returns whether a certificate's common name identifies a user.  The
+        gateway cannot pass that user on, so it then rejects clients with such a certificate.
         """
         self._pages = pages
         self._gateway = gateway
         self._origins = Origins(origins)
         self._hosts = frozenset(hosts)
-        self._names_count = names_count
+        self._is_common_name_user = is_common_name_user
 
     async def handle(self, request: HTTPRequest) -> HTTPResponse:
         if not self._is_allowed(request):
@@ -61,7 +61,7 @@ class OriginPolicy:
             text = f"unknown host {host!r}: use TLS, or add it to --host-whitelist\n"
             return HTTPResponse(MISDIRECTED, text.encode(), [_TEXT])
         for_gateway = self._gateway is not None and request.path.startswith(PREFIXES)
-        if for_gateway and request.peer.common_name and self._names_count():
+        if for_gateway and request.peer.common_name and self._is_common_name_user():
             request.peer.record.lacks_login(_NEEDS_NO_NAME)
             return HTTPResponse(400, _NAME_IGNORED, [_TEXT, _NO_SNIFFING])
         cors = self._cors(request)

@@ -71,7 +71,20 @@ type Abort = Callable[[EtcdError], None]
 
 
 class Gate:
-    """Decides whether this member may serve a call, from its role in the cluster."""
+    """Decides whether this member may serve a call, from its role and its state.
+
+    gRPC's health checks bypass the gate.  Other parts of the member set the reasons to refuse:
+
+        damage        `ClientRefusal`: the data cannot be trusted, or the cluster lacks the
+                      protection that the settings ask for.  All calls fail with `refusal`.
+        is_outvoted   `ClientRefusal`: only the calls in `_SERVED_WHEN_OUTVOTED` pass.
+        is_aside      The monitor: only calls that need no further log entry pass.
+        awaits_auth   `RootSetup`: all calls fail, with an error after which clients try again.
+        is_removed    `RunningNode`: likewise.
+
+    The first three are what `is_refusing` means.  A change of one of them sets and replaces the
+    event `refusal_changed`, so a task has to look the event up again for each wait.
+    """
 
     def __init__(
         self,
@@ -80,20 +93,20 @@ class Gate:
         election_timeout: float,
         suspect_damage: Callable[[], None],
     ) -> None:
-        self.damage = ""  # why the database must not be read
+        self.damage = ""  # the reason for refusing all calls; empty if there is none
         self.refusal = MemberDamaged  # the error for that
         self.is_removed = False  # also if only another member has said so
         self.is_aside = False  # it applies no entries, for lack of disk space
         self.is_outvoted = False  # a majority of the voters has other keys
         self.awaits_auth = False  # its cluster may be new, and has yet to enable authentication
-        self.refusal_changed = trio.Event()  # set and replaced when a reason to refuse changes
+        self.refusal_changed = trio.Event()
         self._suspect_damage = suspect_damage
         self._status = status
         self._membership = membership
         self._election_timeout = election_timeout
-        self._streams: dict[Abort, None] = {}  # streams that require a leader
+        self._leader_streams: dict[Abort, None] = {}  # streams that require a leader
         self._other_streams: dict[Abort, None] = {}
-        self._has_streams = trio.Event()
+        self._has_leader_streams = trio.Event()
         self._reopened = ReopenedStreams(TIMEOUTS_WITHOUT_LEADER * election_timeout)
 
     @property
@@ -140,7 +153,7 @@ class Gate:
 
     def close_streams(self, reason: type[EtcdError]) -> None:
         """Abort all streams."""
-        for abort in [*self._streams, *self._other_streams]:
+        for abort in [*self._leader_streams, *self._other_streams]:
             abort(reason())
 
     def unreadable_row(self) -> EtcdError:
@@ -148,10 +161,12 @@ class Gate:
         self._suspect_damage()
         return MemberDamaged()
 
-    def _is_learner(self, path: str) -> bool:
-        """Raises EtcdError if this member does not serve the method in any role.
+    def _is_learner_or_raise(self, path: str) -> bool:
+        """Whether this member is a learner that is no replica, and so serves only a few methods.
 
-        A removed member would otherwise leave its clients waiting for a response.
+        Raises:
+            EtcdError: it does not serve the method in any role.  A removed member would otherwise
+                leave its clients waiting for a response.
         """
         if self.damage:
             raise self.refusal
@@ -166,7 +181,7 @@ class Gate:
 
     def check(self, call: UnaryCall) -> None:
         """Raises EtcdError."""
-        if self._is_learner(call.context.path) and not _is_served_by_learners(call):
+        if self._is_learner_or_raise(call.context.path) and not _is_served_by_learners(call):
             raise NotSupportedForLearner
         if self.is_aside and not _is_served_aside(call):
             raise MemberDiskFull
@@ -175,7 +190,7 @@ class Gate:
 
     def _check_stream(self, context: Context) -> None:
         """Raises EtcdError."""
-        if self._is_learner(context.path) and context.path != _SNAPSHOT:
+        if self._is_learner_or_raise(context.path) and context.path != _SNAPSHOT:
             raise NotSupportedForLearner
         if self.is_aside and context.path != _SNAPSHOT:
             raise MemberDiskFull
@@ -225,27 +240,27 @@ class Gate:
     def track(self, context: Context, abort: Abort) -> None:
         """Until `release`, abort a stream on damage, or when a leader that it requires is gone."""
         if wants_leader(context.metadata):
-            self._streams[abort] = None
-            self._has_streams.set()
+            self._leader_streams[abort] = None
+            self._has_leader_streams.set()
         else:
             self._other_streams[abort] = None
 
     def release(self, abort: Abort) -> None:
-        self._streams.pop(abort, None)
+        self._leader_streams.pop(abort, None)
         self._other_streams.pop(abort, None)
 
     async def run(self, *, task_status: trio.TaskStatus[None] = trio.TASK_STATUS_IGNORED) -> None:
         """Close streams that require a leader after TIMEOUTS_WITHOUT_LEADER without one."""
         task_status.started()
-        without = 0
+        timeouts = 0  # in a row, without a leader
         while True:
-            if not self._streams:
-                without, self._has_streams = 0, trio.Event()
-                await self._has_streams.wait()
+            if not self._leader_streams:
+                timeouts, self._has_leader_streams = 0, trio.Event()
+                await self._has_leader_streams.wait()
             await trio.sleep(self._election_timeout)
-            without = 0 if self._status.leader else without + 1
-            if without >= TIMEOUTS_WITHOUT_LEADER:
-                for abort in list(self._streams):
+            timeouts = 0 if self._status.leader else timeouts + 1
+            if timeouts >= TIMEOUTS_WITHOUT_LEADER:
+                for abort in list(self._leader_streams):
                     abort(NoLeader())
 
 
@@ -347,10 +362,10 @@ class StorageQuota:
         self._raise_alarm = raise_alarm
         self._disk_room = disk_room
         self._alarms = alarms
-        self._left = 0
+        self._left = 0  # bytes that may be reserved before the next check
         self._left_of_quota = math.inf  # at the last check
-        self._alarmed_bytes = 0
-        self._is_full = False  # the last refusal was for this member's own quota
+        self._alarmed_bytes = 0  # reserved during the present NOSPACE alarm
+        self._is_over_quota = False  # the last refusal was for this member's own quota
 
     def refresh(self) -> None:
         """Check the backend's size and the disk again."""
@@ -379,18 +394,19 @@ class StorageQuota:
         if cost >= self._left:
             self.refresh()
             if cost >= self._left:
-                self._is_full = cost >= self._left_of_quota  # the disks have an alarm of their own
+                # Otherwise the disks are full, for which the monitor raises another alarm.
+                self._is_over_quota = cost >= self._left_of_quota
                 raise NoSpace
         if self._alarms.no_space:
             if self._alarmed_bytes >= ALARMED_BYTES:
-                self._is_full = False
+                self._is_over_quota = False
                 raise NoSpace
             self._alarmed_bytes += cost
         self._left -= cost
 
     def when_alarmed(self, refuse: Callable[[], None]) -> None:
         """Raise the alarm, then call `refuse`: a client that is refused must find the alarm."""
-        if self._is_full:
+        if self._is_over_quota:
             self._raise_alarm(Reply(lambda _: refuse(), lambda _: refuse()))
         else:
             refuse()

@@ -75,7 +75,7 @@ class Client:
         self._clients = clients
         # Calls are added to their host when the next connection takes over, not one by one.
         self._calls_by_host: dict[str, int] | None = None  # None: it has had only one connection
-        self._counted = 0
+        self._counted = 0  # the part of `calls` that `_calls_by_host` has
 
     def change_peer(self, peer: Peer) -> None:
         """The following calls come from another connection."""
@@ -89,7 +89,7 @@ class Client:
         """Its only connection or host, or else its busiest hosts with their share of the calls."""
         if self._calls_by_host is None:
             return self.peer.address
-        self.change_peer(self.peer)
+        self.change_peer(self.peer)  # adds the calls of the present connection
         hosts = Counter(self._calls_by_host).most_common()
         if len(hosts) == 1:
             return hosts[0][0]
@@ -213,7 +213,7 @@ class FairLimiter:
 
         Then no client waits for a whole crowd before it, and the crowd at most twice as long.
         """
-        self._from_newest = cycle((both_ends, False))
+        self._from_newest = cycle((both_ends, False))  # whether each next slot goes that way
         self._asked: dict[Client, None] = {}  # the keys of `_queues`; the latest to ask is last
         self._free = slots
         self._per_client = per_client or slots
@@ -236,7 +236,7 @@ class FairLimiter:
             return False
         granted = trio.Event()
         self._queues.setdefault(client, {})[granted] = None
-        self._asked[client] = self._asked.pop(client, None)
+        self._asked[client] = self._asked.pop(client, None)  # moves it to the end
         client.begin_wait()
         try:
             await granted.wait()
@@ -257,7 +257,7 @@ class FairLimiter:
         if not self._held[client]:
             del self._held[client]
         if client in self._queues:
-            self._queues[client] = self._queues.pop(client)
+            self._queues[client] = self._queues.pop(client)  # it has just had its turn
         for following in reversed(self._asked) if next(self._from_newest) else self._queues:
             if self._held[following] < self._per_client:
                 granted = next(iter(self._queues[following]))
@@ -267,9 +267,10 @@ class FairLimiter:
                 granted.set()
                 return
 
-    def _note_delay(self, client: Client, before: Client) -> None:
+    def _note_delay(self, client: Client, holder: Client) -> None:
+        """Count the wait if another program has held the slot; the member itself has no address."""
         now = trio.current_time()
-        if before.peer.address and before.program != client.program:  # else the member itself
+        if holder.peer.address and holder.program != client.program:
             client.note_delay(now - max(self._passed_at, client.waiting_since), now)
         self._passed_at = now
 

@@ -7,7 +7,12 @@ input.  Rare methods, and those that wait several times, are coroutines.
 
 `submit` is the only entry, and `flush` has to follow it.  A call that has to wait, for a read
 index, for its connection's backlog or for a task, keeps its place in `UnaryCall.next_step` and is
-submitted again.
+submitted again.  If no handler has set `next_step`, the method's handler then runs from its start.
+
+Reads are answered in the step that serves them, so their time is limited.  A batch has
+READ_SECONDS.  The batches that one `flush` or one read index submits also share
+SHARED_READ_SECONDS.  A handler compares the clock with `Batch.reads_until`, and leaves a later read
+to its client's turns.
 """
 
 import math
@@ -89,7 +94,7 @@ class Batch:
         self._permissions = permissions
         self._metadata: Metadata | None = None  # of the calls that `latest_user` has made
         self.latest_user = ANONYMOUS
-        self._shared: tuple[object, bytes] = None, b""
+        self._shared: tuple[object, bytes] = None, b""  # the last `make`, and its result
 
     def user(self, call: UnaryCall) -> Principal:
         """`Permissions.identify`, once for calls with the same headers.
@@ -150,8 +155,8 @@ class ProposalsDispatcher:
         self._now = trio.lowlevel.current_clock().current_time
         self._handlers: dict[str, Handler] = {}
         self._gathered: _Gathered = {}
-        self._gathered_from: Peer | None = None  # the connection that has submitted last
-        self._reads_until = math.inf  # while gathered calls are served
+        self._gathered_from: Peer | None = None  # the last to submit while items were gathered
+        self._reads_until = math.inf  # the end of SHARED_READ_SECONDS, while batches share them
         self._resumed: list[UnaryCall] = []
         self._has_resumed = trio.lowlevel.ParkingLot()
         self._nursery: trio.Nursery | None = None  # while it runs
@@ -165,7 +170,7 @@ class ProposalsDispatcher:
     def add(self, path: str, handler: Handler) -> None:
         """Serve calls with this path.  Their handler checks permissions itself."""
         invariant(RULES[path] is not Rule.ROOT, "the method's rule would not be checked", path=path)
-        size = returns(path)
+        size = returns(path)  # 0 if the response is small, or the handler asks for admission itself
 
         def admitted(call: UnaryCall, batch: Batch) -> None:
             if self.admit(call, size):
@@ -189,7 +194,7 @@ class ProposalsDispatcher:
     def submit(self, calls: list[UnaryCall], waited: float = 0.0, is_resumed: bool = False) -> None:
         """`BatchHandler.submit`.  Resumed calls may have `waited` seconds for their read index."""
         peer = calls[0].context.peer
-        if peer is self._gathered_from:  # these calls must not overtake its earlier ones
+        if peer is self._gathered_from:  # these calls must not overtake its gathered ones
             self._hand_over()
         batch = Batch(self._permissions, self._gathered, self._now(), waited)
         if batch.reads_until > self._reads_until:
@@ -341,14 +346,21 @@ class ProposalsDispatcher:
 
     # -- For handlers
 
-    def propose(self, tag: bytes, payload: bytes, cost: int, call: UnaryCall, batch: Batch) -> None:
-        """Add the entry of a validated write; `cost` is 0 if it does not grow the database."""
+    def propose(
+        self, tag: bytes, payload: bytes, growth: int, call: UnaryCall, batch: Batch
+    ) -> None:
+        """Add the entry of a validated write.  Raises EtcdError.
+
+        `growth` is the bytes that the write takes of the storage quota: its keys and values, and
+        KEY_BYTES for each put.  It is 0 for a write that is accepted even if the database is full.
+        The write's cost in the client's window follows from it, and is at least that of one key.
+        """
         user = batch.user(call) if batch.auth_enabled else ANONYMOUS
         entry = self._proposals.entry(tag, payload, user)
-        if cost:
-            self._quota.reserve(cost)
+        if growth:
+            self._quota.reserve(growth)
         size = len(payload)
-        of_keys = cost - size  # about KEY_BYTES for each put
+        of_keys = growth - size  # about KEY_BYTES for each put
         batch.cost += (of_keys if of_keys > KEY_BYTES else KEY_BYTES) + size // BYTES_PER_COST
         batch.entries.append(entry)
         batch.writers.append(call)

@@ -64,7 +64,7 @@ _NOT_FOUND, _SEND_ALONE = 0, -1
 type Respond = Callable[[TimeLeft | EtcdError], None]
 
 
-class _Open:
+class _ClientQuery:
     """A `Query` of a client, which is repeated until it has a result or times out."""
 
     __slots__ = ("_router", "kind", "lease_id", "respond")
@@ -84,21 +84,26 @@ class _Open:
 class LeasesRouter:
     """Calls the leader's lessor, here or on another member, for at most `timeout` seconds.
 
-    Invariant: each query gets one response, and is in `_deadlines` until then.
+    A `_ClientQuery` comes from a client of this member, and is repeated here.  An `AwaitedQuery`
+    was forwarded by a follower, which repeats it itself.
+
+    Invariant: each `_ClientQuery` gets one response, and is in `_deadlines` until its result is
+    known.
     """
 
     def __init__(
         self, local: Lessor, status: RaftStatus, reads: Reads, links: Links, timeout: float
     ) -> None:
         self.local = local
+        # The client process behind each lease, which the Lease service records for `ctl locks`.
         self.holders = LeaseHolders(lambda lease: reads.mvcc.applier.leases.exists(lease))
         self._status = status
         self._reads = reads
         self._links = links
         self._timeout = timeout
-        self._deadlines: dict[_Open, float] = {}  # the earliest first
-        self._to_forward: list[_Open] = []
-        self._to_retry: list[_Open] = []
+        self._deadlines: dict[_ClientQuery, float] = {}  # the earliest first
+        self._to_forward: list[_ClientQuery] = []
+        self._to_retry: list[_ClientQuery] = []
         self._calls: dict[trio.CancelScope, NodeID] = {}  # forwarded RPCs, and to which leader
         self._single_rpcs = trio.Semaphore(SINGLE_RPCS)
         self._nursery: trio.Nursery | None = None  # while it runs
@@ -124,16 +129,16 @@ class LeasesRouter:
             del self._deadlines[query]
             query.respond(RequestTimeout() if self._status.leader else NoLeader())
 
-    def query(self, lease_id: LeaseID, kind: int, respond: Respond) -> _Open:
+    def query(self, lease_id: LeaseID, kind: int, respond: Respond) -> _ClientQuery:
         """Make a query for `ask`."""
-        return _Open(self, lease_id, kind, respond)
+        return _ClientQuery(self, lease_id, kind, respond)
 
     def count_keys(self, lease_id: LeaseID) -> int:
         """The number of a lease's keys, as far as this member has applied them."""
         leases = self._reads.mvcc.applier.leases
         return len(leases.unordered_keys_of(lease_id)) if leases.exists(lease_id) else 0
 
-    def ask(self, queries: list[_Open]) -> None:
+    def ask(self, queries: list[_ClientQuery]) -> None:
         """Start queries.  Never waits; a sole voter usually responds before this returns."""
         if self._nursery is None:
             for query in queries:
@@ -142,15 +147,19 @@ class LeasesRouter:
         self._deadlines.update(dict.fromkeys(queries, trio.current_time() + self._timeout))
         self._attempt(queries, self._nursery)
 
-    def _attempt(self, queries: list[_Open], nursery: trio.Nursery) -> None:
+    def _attempt(self, queries: list[_ClientQuery], nursery: trio.Nursery) -> None:
         if self._status.is_leader:
-            self._ask_here(queries, Reply(lambda _: None, partial(_settle_all, queries)))
+            # The lessor settles each query itself, so only a refusal of them all is left to handle.
+            reply: Reply[None] = Reply(
+                answered=lambda _: None, refused=partial(_settle_all, queries)
+            )
+            self._ask_here(queries, reply)
             return
-        if not self._to_forward:
+        if not self._to_forward:  # otherwise that task has been started, and has not run yet
             nursery.start_soon(self._forward_waiting, nursery)
         self._to_forward += queries
 
-    def settle(self, query: _Open, result: Result) -> None:
+    def settle(self, query: _ClientQuery, result: Result) -> None:
         """Respond to a query, or repeat it if another attempt may succeed."""
         nursery = self._nursery
         if nursery is None or query not in self._deadlines:
@@ -261,7 +270,7 @@ class LeasesRouter:
         for batch in _batches(batched):
             nursery.start_soon(self._forward_batch, batch, nursery)
 
-    async def _forward_batch(self, queries: list[_Open], nursery: trio.Nursery) -> None:
+    async def _forward_batch(self, queries: list[_ClientQuery], nursery: trio.Nursery) -> None:
         if self._status.leader in self._links.etcd_members:
             for query in queries:
                 nursery.start_soon(self._forward_alone, query)
@@ -280,7 +289,7 @@ class LeasesRouter:
             else:
                 query.settle(TimeLeft(left, granted, []) if granted else LeaseNotFound())
 
-    async def _forward_alone(self, query: _Open) -> None:
+    async def _forward_alone(self, query: _ClientQuery) -> None:
         forward = self._forward_renewal if query.kind == RENEW else self._forward_time_to_live
         with trio.move_on_at(self._deadlines.get(query, -inf)):
             try:
@@ -289,13 +298,13 @@ class LeasesRouter:
             except EtcdError as error:
                 query.settle(error)
 
-    async def _forward_renewal(self, query: _Open) -> Result:
+    async def _forward_renewal(self, query: _ClientQuery) -> Result:
         request = etcdserverpb.LeaseKeepAliveRequest(ID=query.lease_id)
         response = await self._call_leader(LEASE_RENEW, request.SerializeToString())
         ttl = _decoded(etcdserverpb.LeaseKeepAliveResponse, response).TTL
         return TimeLeft(ttl, ttl, []) if ttl > 0 else LeaseNotFound()
 
-    async def _forward_time_to_live(self, query: _Open) -> Result:
+    async def _forward_time_to_live(self, query: _ClientQuery) -> Result:
         request = etcdserverpb.LeaseTimeToLiveRequest(ID=query.lease_id, keys=query.kind == KEYS)
         response = await self._call_leader(LEASE_TIME_TO_LIVE, request.SerializeToString())
         left = _decoded(etcdserverpb.LeaseTimeToLiveResponse, response)
@@ -329,7 +338,7 @@ class LeasesRouter:
                     scope.cancel()
 
 
-async def _respond_with_sorted_keys(query: _Open, left: TimeLeft) -> None:
+async def _respond_with_sorted_keys(query: _ClientQuery, left: TimeLeft) -> None:
     query.respond(await with_sorted_keys(left))
 
 
@@ -339,12 +348,12 @@ def _may_retry(error: BaseException) -> bool:
     )
 
 
-def _settle_all(queries: list[_Open], error: BaseException) -> None:
+def _settle_all(queries: list[_ClientQuery], error: BaseException) -> None:
     for query in queries:
         query.settle(error)
 
 
-def _batches(queries: list[_Open]) -> list[list[_Open]]:
+def _batches(queries: list[_ClientQuery]) -> list[list[_ClientQuery]]:
     return [queries[at : at + BATCH_QUERIES] for at in range(0, len(queries), BATCH_QUERIES)]
 
 

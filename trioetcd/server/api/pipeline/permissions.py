@@ -81,7 +81,10 @@ class AuthRevision(int):
 
 
 class NotYetApplied(Exception):
-    """The token was made by the entry at `index`, which this member has not applied yet."""
+    """The token needs an entry that this member has not applied yet.
+
+    `index` is that entry's log index, or else the `AuthRevision` that the token names.
+    """
 
     def __init__(self, index: int) -> None:
         super().__init__(index)
@@ -93,7 +96,9 @@ class TokenLookup(Protocol):
 
     def identify(self, token: str, revision: int) -> Principal | None: ...
 
-    def known_at(self, token: str) -> int: ...
+    def known_at(self, token: str) -> int:
+        """The log index that must be applied before the token can be looked up; 0 if none must."""
+        ...
 
 
 class Permissions:

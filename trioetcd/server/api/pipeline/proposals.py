@@ -51,6 +51,7 @@ class Proposals:
     ) -> None:
         self.raft = raft
         self._next_id = ids.next
+        # An endless supply of headers with new request ids, which are encoded many at a time.
         self._anonymous_headers = chain.from_iterable(map(header_fields, iter(ids.next_run, 0)))
         self._permissions = permissions
         self.timeout = request_timeout
@@ -159,7 +160,7 @@ class PendingProposals:
         self._calls: list[UnaryCall] = []
         self._charges: list[_Charge] = []
         self._nursery: trio.Nursery | None = None  # while it runs
-        # Proposed batches, oldest first.
+        # Proposed batches, oldest first.  The timing object of a batch also identifies it.
         self._open: dict[ProposalTiming, tuple[list[UnaryCall], list[_Charge]]] = {}
 
     def __len__(self) -> int:
@@ -199,7 +200,10 @@ class PendingProposals:
             message.reply.refuse(stopped)
 
     def _close(self, timing: ProposalTiming, entry_seconds: float = 0.0) -> list[UnaryCall]:
-        """Remove a batch and reopen the windows; return its calls if it was open."""
+        """Remove a batch and reopen the windows; return its calls if it was open.
+
+        The clients are charged `entry_seconds` of work for each of their writes.
+        """
         if timing not in self._open:
             return []
         calls, charges = self._open.pop(timing)
@@ -219,7 +223,7 @@ class PendingProposals:
         self.applied_at = self._now()
         self._times.responding = timing
         connections = cork_all(calls)
-        for call, answer in zip(calls, results, strict=True):
+        for call, answer in zip(calls, results, strict=True):  # an error, or (revision, body)
             if isinstance(answer, EtcdError):
                 call.refuse(answer)
             elif not answer[1]:

@@ -137,7 +137,11 @@ class WriteQueues:
         return has_moved
 
     def _is_open(self, writing: int, window: int, waited: float) -> bool:
-        """If the log has nothing to apply after a wait, the writes in flight may be lost."""
+        """Whether a window with `writing` in flight takes more, after `waited` seconds of waiting.
+
+        If the log has nothing to apply after a wait, the writes in flight may be lost.  They would
+        keep the window closed until they time out, so it is widened.
+        """
         may_be_lost = waited >= RECHECK_SECONDS and not self._status.unapplied
         return writing < window * (LOST_WINDOWS if may_be_lost else 1)
 

@@ -1,8 +1,17 @@
 """Roster: who is connected to a member's ports for clients, and who was rejected.
 
 The work is done when a connection opens, shows a new user or is rejected, and when somebody asks.
-A call only compares its user with that of the call before.  This module decides which rejections
-concern a client that used to work, and `rejections.py` for how long that client is locked out.
+A call only compares its user with that of the call before.
+
+Each port reports its TLS handshakes to a `PortRoster`, which gives every accepted connection a
+`ConnectionRecord`.  That record is then notified of each user that the permission checks accept,
+and of each call that fails.  `Roster.survey` counts the records for `ctl clients`.
+
+Anybody can cause a rejection, so it matters most if it hits a client that *has worked* before.  A
+client is recognized by its `Identity`: its host and its certificate's subject, and after the
+handshake also its user.  This module reports each identity that is accepted to `Rejections`.  With
+each rejection it passes the identity if that client has worked, and otherwise None.  `Rejections`
+counts such a client as *locked out* until the same identity is accepted again.
 """
 
 import hashlib
@@ -24,7 +33,7 @@ from trioetcd.wire.tls.presented import Chain, Presented, bounded, describe
 MAX_REASON_CHARACTERS = 200
 MAX_USERS = 16  # that are listed for one connection; a proxy's connection may have any number
 SLICE_CONNECTIONS = 500  # that a survey counts in one step: about a millisecond
-VERDICT_SECONDS = 600  # for which a verdict on a certificate is kept if no file changes
+RECHECK_SECONDS = 600  # after which a survey checks a certificate again, even if no file changes
 NO_SUCH_USER = "the user does not exist"
 DISTRUSTED = "it does not accept this member's certificate"
 _BAD_TOKEN = (errors.InvalidAuthToken, errors.AuthOldRevision)
@@ -53,50 +62,52 @@ class Roster:
         self.auth = auth
         self.unix_seconds = unix_seconds
         self.rejections = Rejections(trio.current_time())
-        self.visits: dict[Visit, None] = {}
+        self.records: dict[ConnectionRecord, None] = {}
 
     async def survey(self) -> dict[Caller, Connections]:
         """Count the open connections, and check their certificates by the current files."""
         found: dict[Caller, Connections] = {}
-        visits, now = list(self.visits), self.unix_seconds()
-        for door in {visit.door for visit in visits}:
-            door.refresh(now)
-        for number, visit in enumerate(visits, 1):
-            refusal = await visit.door.refusal_of(visit, now) if visit.chain else ""
-            for user in visit.users or ("",):
-                caller = Caller(user, visit.host, visit.certificate, refusal)
+        records, now = list(self.records), self.unix_seconds()
+        for port in {record.port for record in records}:
+            port.refresh(now)
+        for number, record in enumerate(records, 1):
+            refusal = await record.port.refusal_of(record, now) if record.chain else ""
+            for user in record.users or ("",):
+                caller = Caller(user, record.host, record.certificate, refusal)
                 count = found[caller].count + 1 if caller in found else 1
-                found[caller] = Connections(visit.host if count > 1 else visit.address, count)
+                found[caller] = Connections(record.host if count > 1 else record.address, count)
             if not number % SLICE_CONNECTIONS:
                 await trio.lowlevel.checkpoint()
         return found
 
 
-class Door:
+class PortRoster:
     """Enters the clients of a port in the roster."""
 
     def __init__(self, roster: Roster, tls: ServerTLS | None) -> None:
         self.roster = roster
         self._tls = tls
         self._own_names = tls and tls.own_names()
-        self._verdicts: dict[tuple[Chain, bool], str] = {}
-        self._verdicts_from: object = None  # what they depend on
+        # The results of `refusal_of`, by the chain and whether its certificate has expired.
+        self._refusals: dict[tuple[Chain, bool], str] = {}
+        self._refusals_basis: object = None  # the trusted files and the period for which they hold
 
-    def enter(self, peer: Peer) -> tuple[Peer, Visit]:
+    def enter(self, peer: Peer) -> tuple[Peer, ConnectionRecord]:
         """Return the peer with its record, which the caller has to `close` with the connection."""
         certificate = describe(peer.certificates, self.roster.unix_seconds(), is_verified=True)
-        visit = Visit(self, peer, certificate)
-        self.roster.visits[visit] = None
+        record = ConnectionRecord(self, peer, certificate)
+        self.roster.records[record] = None
         if peer.secure:
             self._notice_new_certificate()
-            for identity in _of_handshake(visit.host, visit.certificate, visit.chain):
+            for identity in _of_handshake(record.host, record.certificate, record.chain):
                 self.roster.rejections.accept(identity)
-        return replace(peer, record=visit), visit
+        return replace(peer, record=record), record
 
     def reject(self, address: str, chain: Chain, reason: str, problem: ConnectionProblem) -> None:
         """Record a TLS handshake that has failed."""
         rejections, host = self.roster.rejections, host_of(address)
-        certificate, known = describe(chain, self.roster.unix_seconds(), is_verified=False), None
+        certificate = describe(chain, self.roster.unix_seconds(), is_verified=False)
+        known = None  # the client's identity, if it has worked
         self._notice_new_certificate()
         if chain:
             identities = _of_handshake(host, certificate, chain)
@@ -118,19 +129,19 @@ class Door:
             self.roster.rejections.note_new_certificate()
 
     def refresh(self, now: float) -> None:
-        """Forget the verdicts that other CAs, revocations or the time may have changed."""
-        basis = self._tls and self._tls.trust(), now // VERDICT_SECONDS
-        if basis != self._verdicts_from:
-            self._verdicts, self._verdicts_from = {}, basis
+        """Forget the results of `refusal_of` if CAs, revocations or the time may change them."""
+        basis = self._tls and self._tls.trust(), now // RECHECK_SECONDS
+        if basis != self._refusals_basis:
+            self._refusals, self._refusals_basis = {}, basis
 
-    async def refusal_of(self, visit: Visit, now: float) -> str:
-        """Why a visit's certificate would be rejected; empty if it would be accepted."""
-        key = visit.chain, now > visit.certificate.expires
-        refusal = self._verdicts.get(key)
+    async def refusal_of(self, record: ConnectionRecord, now: float) -> str:
+        """Why a connection's certificate would be rejected; empty if it would be accepted."""
+        key = record.chain, now > record.certificate.expires
+        refusal = self._refusals.get(key)
         if refusal is None:
             assert self._tls is not None
-            refusal = bounded(self._tls.refusal_of(visit.chain), MAX_REASON_CHARACTERS)
-            self._verdicts[key] = refusal
+            refusal = bounded(self._tls.refusal_of(record.chain), MAX_REASON_CHARACTERS)
+            self._refusals[key] = refusal
             await trio.lowlevel.checkpoint()
         return refusal
 
@@ -143,50 +154,59 @@ def _of_handshake(host: str, certificate: Presented, chain: Chain) -> list[Ident
     return identities
 
 
-class Visit(PeerRecord):
-    """One open connection."""
+class ConnectionRecord(PeerRecord):
+    """One open connection, and the users that its calls have had.
+
+    A user is proved either by a *login*, which is a password or a token, or by the common name of
+    the certificate.  The two are different identities, since one may work while the other fails.
+
+    A connection that was opened before authentication was enabled has worked without any user.  If
+    its calls then fail for the lack of a login, it counts as locked out under the empty user name,
+    until it shows a user or closes.
+    """
 
     __slots__ = (
-        "_began_open",
+        "_accepted_user",
         "_has_lacked_login",
         "_is_login",
-        "_login_name",
-        "_name",
-        "_user",
+        "_latest_login",
+        "_latest_user",
+        "_predates_auth",
         "address",
         "certificate",
         "chain",
-        "door",
         "host",
+        "port",
         "users",
     )
 
-    def __init__(self, door: Door, peer: Peer, certificate: Presented) -> None:
-        self.door = door
+    def __init__(self, port: PortRoster, peer: Peer, certificate: Presented) -> None:
+        self.port = port
         self.address, self.host = peer.address, host_of(peer.address)
         self.chain, self.certificate = peer.certificates, certificate
         self.users: tuple[str, ...] = ()
-        self._name = peer.common_name  # the latest user, or the one that the certificate names
-        self._user: str | None = None  # the same, if it was accepted and not rejected since
+        self._latest_user = peer.common_name  # until a call has shown a user
+        # None after a rejection, so that the next acceptance is reported even for the same user.
+        self._accepted_user: str | None = None
         self._is_login = False  # whether that user has logged in
-        self._login_name = ""  # the latest user that has logged in
-        self._began_open = not door.roster.auth.enabled
-        self._has_lacked_login = False
+        self._latest_login = ""  # the latest user that has logged in
+        self._predates_auth = not port.roster.auth.enabled
+        self._has_lacked_login = False  # it is locked out under the empty user name
 
     def close(self) -> None:
-        del self.door.roster.visits[self]
+        del self.port.roster.records[self]
         self._end_lack_of_login()
 
     def accepted(self, user: str, *, is_login: bool) -> None:
-        if user != self._user or is_login != self._is_login:
-            self._name = self._user = user
+        if user != self._accepted_user or is_login != self._is_login:
+            self._latest_user = self._accepted_user = user
             self._is_login = is_login
             if len(self.users) < MAX_USERS and bounded(user) not in self.users:
                 self.users += (bounded(user),)
-            self.door.roster.rejections.accept(self._identity(user))
+            self.port.roster.rejections.accept(self._identity(user))
             if is_login:
-                self._login_name = user
-                self.door.roster.rejections.accept(self._identity(user, is_login=True))
+                self._latest_login = user
+                self.port.roster.rejections.accept(self._identity(user, is_login=True))
             self._end_lack_of_login()
 
     def refused(self, error: errors.EtcdError, metadata: Mapping[str, tuple[bytes, ...]]) -> None:
@@ -195,39 +215,43 @@ class Visit(PeerRecord):
         elif isinstance(error, _BAD_TOKEN):
             token = metadata.get(TOKEN) or metadata.get(AUTHORIZATION)
             if token is not None:  # otherwise permissions have changed during the call
-                self._reject(self._login_name, str(error), hash(token), is_login=True)
-        elif isinstance(error, _DENIED) and self.door.roster.auth.enabled:
-            if not self._name:  # a certificate without a common name, and no token
+                self._reject_user(self._latest_login, str(error), hash(token), is_login=True)
+        elif isinstance(error, _DENIED) and self.port.roster.auth.enabled:
+            if not self._latest_user:  # a certificate without a common name, and no token
                 self.lacks_login(f"it has not logged in: {error}")
-            elif self._name not in self.door.roster.auth.users:
-                self._reject(self._name, NO_SUCH_USER, is_login=False)
+            elif self._latest_user not in self.port.roster.auth.users:
+                self._reject_user(self._latest_user, NO_SUCH_USER, is_login=False)
             elif isinstance(error, errors.PermissionDenied):  # its other calls may well work
-                self._record(self._name, str(error), None)
+                self._add_rejection(self._latest_user, str(error), None)
 
     def refused_login(self, user: str, reason: str) -> None:
-        self._reject(user, reason, is_login=True)
+        self._reject_user(user, reason, is_login=True)
 
     def lacks_login(self, reason: str) -> None:
-        """Probes lack one too, so it counts only on a connection from before authentication."""
-        has_worked = self._began_open and not self.users
+        """Health probes have no login either, so only a connection that has worked counts."""
+        has_worked = self._predates_auth and not self.users
         self._has_lacked_login |= has_worked
-        self._record("", reason, self._identity("") if has_worked else None)
+        self._add_rejection("", reason, self._identity("") if has_worked else None)
 
     def _end_lack_of_login(self) -> None:
         if self._has_lacked_login:
             self._has_lacked_login = False
-            self.door.roster.rejections.accept(self._identity(""))
+            self.port.roster.rejections.accept(self._identity(""))
 
-    def _reject(self, user: str, reason: str, token: int | None = None, *, is_login: bool) -> None:
-        self._user, identity = None, self._identity(user, is_login=is_login)
-        has_worked = user and self.door.roster.rejections.has_accepted(identity)
-        self._record(user, reason, identity if has_worked else None, token)
+    def _reject_user(
+        self, user: str, reason: str, token: int | None = None, *, is_login: bool
+    ) -> None:
+        """Record that a user's credentials were refused; `token` is a hash of the refused token."""
+        self._accepted_user = None
+        identity = self._identity(user, is_login=is_login)
+        has_worked = user and self.port.roster.rejections.has_accepted(identity)
+        self._add_rejection(user, reason, identity if has_worked else None, token)
 
-    def _record(
+    def _add_rejection(
         self, user: str, reason: str, identity: Identity | None, token: int | None = None
     ) -> None:
         attempt = Attempt(self.host, self.certificate, bounded(user), reason)
-        self.door.roster.rejections.reject(attempt, trio.current_time(), identity, token)
+        self.port.roster.rejections.reject(attempt, trio.current_time(), identity, token)
 
     def _identity(self, user: str, *, is_login: bool = False) -> Identity:
         return Identity(self.host, self.certificate.subject, bounded(user), is_login)

@@ -2,6 +2,19 @@
 
 The dispatcher runs the handlers in batches.  Writes are validated and added to the next proposal.
 Reads that the local state can serve are answered in the same step.
+
+A read takes the first of three ways that fits it:
+
+1. `_answer_key` reads a single key without a cursor.
+2. `_answer_range` and `_answer_txn` respond at once if the read is *short*: it fits into one step.
+3. Otherwise they return a cursor, which `Reads` continues in the client's turns.
+
+Even a small read takes the third way once its batch has used up its time (`Batch.is_spent`), and
+may do so while a long write is half applied (`Store.has_unpublished`).
+
+A response that may be large needs `admit`, which reserves space in the connection's backlog.  That
+has one account for `short` responses, and one for `long` ones.  If `admit` returns False, the
+handler returns without a response, and runs again when the client has read enough.
 Source: etcd server/etcdserver/api/v3rpc/key.go, quota.go; server/etcdserver/v3_server.go.
 """
 
@@ -124,7 +137,7 @@ class KVService:
             cost, values = estimate(self._store.index, [request])
         if not values or self._dispatcher.admit(call, size_of(values)):
             self._dispatcher.propose(DELETE, call.payload, 0, call, batch)
-            batch.cost += cost
+            batch.cost += cost  # the work of finding and deleting the range's keys
 
     # -- Transactions
 
@@ -163,7 +176,7 @@ class KVService:
             return
         self._dispatcher.propose(TXN, call.payload, facts.cost, call, batch)
         batch.cost += cost + KEY_BYTES * (len(facts.read_keys) + facts.deletions)
-        if self._status.leading_term:  # it will apply this very object
+        if self._status.leading_term:  # a leader applies this very entry, and need not decode it
             self._checked_txns.keep(batch.entries[-1], txn)
 
     def _answer_txn(
@@ -227,7 +240,8 @@ class KVService:
                 call.reply(self._header(store.revision) + body)
                 batch.short_ranges += 1
                 return
-            batch.is_spent = True  # no further value is read in vain
+            # The value is too large for the full backlog, and the next ones would be read in vain.
+            batch.is_spent = True
         plan = RangePlan(_RangeRequest(key=key, revision=revision))
         self._timed(RANGE, self._answer_range, plan, call, batch)
 
@@ -335,5 +349,5 @@ def cost_of_plain_put(payload: bytes) -> int | None:
     found = find_put(payload, 0, len(payload))
     if found is None:
         return None
-    key_end, value_start, value_end, _ = found
+    key_end, value_start, value_end, _ = found  # the key begins at 2, after its tag and length
     return KEY_BYTES + key_end - 2 + value_end - value_start

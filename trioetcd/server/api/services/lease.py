@@ -160,6 +160,7 @@ class LeaseService:
                 yield
             some = leases[start : start + SLICE_LEASES]
             self._permissions.checks.lease_read(user, some)
+            # LeaseStatus: ID = 1.  LeaseLeasesResponse: leases = 2.
             ids = [b"\x08" + encode_signed(lease) for lease in some]
             pieces += [b"\x12%b%b" % (encode(len(status)), status) for status in ids]
         return b"".join(pieces)
@@ -176,7 +177,7 @@ class LeaseService:
         # The header is made first: the lease may be revoked at a later revision, and a response
         # with that revision must not carry a TTL.
         response = batch.shared(self._current_header)
-        if lease_id:  # ID = 2, which is the request's only field with another tag
+        if lease_id:  # the request's only field, with the tag of LeaseKeepAliveResponse.ID = 2
             response += b"\x10" + request.SerializeToString()[1:]
 
         def respond(left: TimeLeft | EtcdError) -> None:

@@ -193,10 +193,11 @@ class MaintenanceService:
         """Like `hash_kv_of`, but a recent compaction's revision keeps the hash it had before."""
         await self._reads.leader_applied()
         store, client = self._store, self._reads.clients.of(call.context)
-        with self._mvcc.pins.pinned(0):
+        with self._mvcc.pins.pinned(0):  # no compaction starts while rows are hashed
             await self._mvcc.wait_compaction_idle()
             if revision and revision in store.compaction_hashes:
                 return self._hash_response(store.compaction_hashes[revision])
+            # The compaction to this revision is applied, but has not removed any row yet.
             is_pending = 0 < revision == store.compact_revision > store.finished_compaction
             run = KVHash.before_compaction(store) if is_pending else None
             return await self._compute(run or KVHash(store, revision), client)

@@ -45,9 +45,10 @@ class ReflectionService:
                 for name in sorted(self._services()):
                     response.list_services_response.service.add(name=name)
             case "file_by_filename":
-                _describe(response, request.file_by_filename, request.file_by_filename)
+                _describe(response, file=request.file_by_filename, asked=request.file_by_filename)
             case "file_containing_symbol":
-                _describe(response, request.file_containing_symbol, None)
+                symbol = request.file_containing_symbol
+                _describe(response, file=_file_of(symbol), asked=symbol)
             case "all_extension_numbers_of_type":
                 name = request.all_extension_numbers_of_type
                 if _file_of(name) is None:
@@ -61,11 +62,10 @@ class ReflectionService:
         return response
 
 
-def _describe(response: _Response, asked: str, file: str | None) -> None:
-    """The file with this name or symbol, after the files that it imports."""
+def _describe(response: _Response, *, file: str | None, asked: str) -> None:
+    """Respond with a file, followed by those that it imports; an error names what was `asked`."""
     serialized, needs = _files()
-    name = _file_of(asked) if file is None else file
-    if name is None or name not in serialized:
+    if file is None or file not in serialized:
         _refuse(response, Status.NOT_FOUND, f"not found: {asked}")
         return
     wanted: dict[str, None] = {}
@@ -75,7 +75,7 @@ def _describe(response: _Response, asked: str, file: str | None) -> None:
             gather(needed)
         wanted[one] = None
 
-    gather(name)
+    gather(file)
     found = response.file_descriptor_response.file_descriptor_proto
     found.extend(serialized[one] for one in reversed(wanted))
 

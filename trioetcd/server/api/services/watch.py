@@ -83,7 +83,11 @@ class WatchService:
     def _receive(
         self, stream: ServerStream, hub_stream: Stream, client: Client, message: bytes
     ) -> Continuation | None:
-        """Add a request to the batch, unless it has to wait."""
+        """Add a request to the batch, or return what the stream's task has to do for it instead.
+
+        A watch that must not be created goes to the hub as a text, which is the reason.  The hub
+        then refuses it in the order of the stream's requests.
+        """
         client.calls += 1
         client.bytes += len(message)
         parsed = parse_streamed(etcdserverpb.WatchRequest, message)
