@@ -6,6 +6,16 @@ Restarts  yes: a peer that is refused calls again, and is then judged again.
 
 Nothing else makes a running member abstain or exit on a peer's word.  etcd's members send no
 standing, and are accepted.
+
+`judge` is pure, so a verdict may come with a *question* that needs I/O.  `_answer` fetches the
+answer and adds it to the `Peer`, which is then judged again.  That happens in one of two places:
+
+- The action ASK is no decision yet, so the peer's call waits in `_hear`.
+- Any other action is provisional.  It is carried out at once, and a *review* in the background
+  repeats the question, and carries out the next verdict.  There is one review at a time for each
+  peer and question.  A call that needs TESTIMONY waits for such a review, too.
+
+`_decide` first records what a verdict adds to the lasting `Evidence`, and then acts on it.
 """
 
 from collections import deque
@@ -73,7 +83,7 @@ class Arbiter:
         self._origins = origins
         self._file = file
         self._address = address
-        self._healed_at = file.identity.healed_at
+        self._healed_at = file.identity.healed_at  # the same dict, so that changes here are saved
         self._raft = raft
         self._links = links
         self._clients = clients
@@ -83,8 +93,10 @@ class Arbiter:
         self._unlisted = UnlistedWarning(report, inquiries, log, seconds=links.timeouts.request)
         self._reviews: dict[tuple[NodeID, Question], trio.Event] = {}  # each is set at its end
         self._warned: deque[tuple[NodeID, str]] = deque(maxlen=MAX_REMEMBERED)
-        self._refused_as_twin_at = trio.current_time()
-        self.is_outgrown = False  # it has given way with writes of its own, and is not healed yet
+        self._refused_as_twin_at = trio.current_time()  # only a later stream shows its readmission
+        # This member runs on a copy from before its cluster grew.  It has given way although it has
+        # writes of its own, and is not healed yet.
+        self.is_outgrown = False
 
     async def run(self, *, task_status: trio.TaskStatus[None] = trio.TASK_STATUS_IGNORED) -> None:
         async with trio.open_nursery() as self._tasks:
@@ -112,6 +124,7 @@ class Arbiter:
     # -- Occasions.  A call that is not accepted raises EtcdError.
 
     async def admit_call(self, caller: Introduction) -> int:
+        """Return the caller's commit index; 0 if it sends no standing."""
         peer = await self._hear(caller, Occasion.CALL)
         if peer and not peer.standing.is_replica:
             self._origins.note_caller(peer.id, peer.standing.origin)
@@ -131,11 +144,13 @@ class Arbiter:
         self._record(records.after_acceptance(self._report.facts(), peer))
         self._clients.forget_rival(peer.id)
         await self.note_healed(peer.standing.healed_at)
+        # Batches are too frequent to judge each, so that is done only when these facts change.
         accepted_with: object = None
+        # At the caller's listed URL there may be no process, the one of before, or the caller.
         known_processes = 0, peer.process_at_urls, peer.standing.process
 
         def check() -> None:
-            nonlocal accepted_with  # batches are too frequent to judge each of them
+            nonlocal accepted_with
             if self._links.process_at_urls(peer.id) not in known_processes:
                 raise Refused(Status.UNAVAILABLE, _SUPERSEDED)  # the next stream is judged anew
             findings = self._healed_at.get(peer.id), self._evidence.diverged.get(peer.id)
@@ -255,13 +270,13 @@ class Arbiter:
         if verdict.reason and verdict.action in _REFUSALS:
             self.refused.note(peer, verdict)
         match verdict.action:
-            case Action.ACCEPT if verdict.reason:
+            case Action.ACCEPT if verdict.reason:  # the peer takes part from an unlisted URL
                 self._unlisted.check(self._tasks, peer.id, peer.standing.process, log_fields(peer))
             case Action.ADOPT:
                 self._origins.adopt(peer.standing.origin)
                 self._links.retry()
             case Action.REFUSE:
-                self._refuse(verdict, peer)
+                self._redial_after_refusal(verdict, peer)
             case Action.KEEP_APART | Action.STOP_SERVING:
                 self._clients.note_rival(peer.id, verdict)
             case Action.STAY_OUT:
@@ -269,7 +284,9 @@ class Arbiter:
                 self._warn_once(verdict, peer)
             case Action.GIVE_WAY if verdict.rule != "outgrown":
                 self._raft.abstain(verdict.reason)
-            case Action.GIVE_WAY if not self.is_outgrown:
+            case Action.GIVE_WAY if (
+                not self.is_outgrown
+            ):  # it refuses clients first, and abstains later
                 self.is_outgrown = True
                 self._clients.note_log(verdict.reason)
                 self._clients.forget_outgrown()
@@ -278,11 +295,11 @@ class Arbiter:
             case Action.EXIT:
                 self._removed(peer.objection is Objection.FORCED_OUT)
 
-    def _refuse(self, verdict: Verdict, peer: Peer) -> None:
+    def _redial_after_refusal(self, verdict: Verdict, peer: Peer) -> None:
+        """Two refusals end only through a new stream from this member to the peer."""
         if verdict.rule == "not-compared":
-            self._links.try_urls(
-                peer.id, peer.listed_urls or peer.urls
-            )  # the voter may have moved meanwhile
+            # This replica waits for the voter to accept its stream, and the voter may have moved.
+            self._links.try_urls(peer.id, peer.listed_urls or peer.urls)
         elif verdict.rule == "unproven" and self._links.active_since(peer.id) is not None:
             # The caller has accepted this member's streams when neither had data.  Only a new
             # stream tells it of the history.
@@ -331,7 +348,10 @@ class Arbiter:
             await trio.sleep(MAX_PAUSE)
 
     async def _report_real_cluster(self) -> None:
-        """Keep the log and the metrics informed, even while that cluster is silent."""
+        """Report the cluster that has the writes which this member lacks, while that lasts.
+
+        Its members may be silent, so the verdict is repeated here for the log and the metrics.
+        """
         while (real := self._evidence.real_cluster) and (
             reason := records.why_not_to_serve(self._report.facts())
         ):

@@ -44,6 +44,7 @@ class ClientRefusal:
         self.rivals: dict[NodeID, Verdict] = {}
         self._met_at: dict[NodeID, float] = {}  # a running rival connects twice a second
         self._has_rival = trio.Event()
+        # Each is a reason to refuse clients, or empty.
         self._log_problem = self._database_damage = self._open_cluster = ""
         self._is_database_suspect = False
         self.note_evidence()

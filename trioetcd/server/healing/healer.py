@@ -75,7 +75,7 @@ class Healer:
 
     @property
     def has_unused_copy(self) -> bool:
-        """Whether the member has started as a copy (see `Storage`), and is not healed yet."""
+        """Whether the member has started on an earlier copy of its files, and is not healed yet."""
         return self._requester.has_unused_copy
 
     async def run(self, *, task_status: trio.TaskStatus[None] = trio.TASK_STATUS_IGNORED) -> None:
@@ -85,7 +85,7 @@ class Healer:
         while True:
             await self._raft.wait_abstaining()
             began = trio.current_time()
-            while core.abstainer is not None:
+            while core.abstainer is not None:  # it may abstain again during the installation
                 await self._get_healed(core.abstainer)
                 await self._applied(core.log.offset)
             await self._arbiter.note_new_log()
@@ -95,6 +95,7 @@ class Healer:
             self._log.warning("healed the log", took=f"{trio.current_time() - began:.3f}s")
 
     def _refuse_clients(self, reason: str, waiting: str = "a leader") -> None:
+        """An empty reason ends the refusal."""
         self.reason = reason
         text = reason and f"{reason}; this member abstains, and waits for {waiting}"
         self._clients.note_log(text)

@@ -34,9 +34,10 @@ class Identity:
     origin: Origin = field(default_factory=Origin)
     # For each member that was healed: a process of its name with a lower commit index is outdated.
     healed_at: dict[NodeID, int] = field(default_factory=dict)
-    snapshot_request: tuple[int, int] = (0, 0)  # see `Arbiter.note_snapshot`
-    formats: dict[NodeID, int] = field(default_factory=dict)  # see `Formats.last_known`
-    former_urls: tuple[str, ...] = ()  # see `OwnAddress.former`
+    # The index and digest of the last committed request of the member that last sent a snapshot.
+    snapshot_request: tuple[int, int] = (0, 0)
+    formats: dict[NodeID, int] = field(default_factory=dict)  # the last that each member reported
+    former_urls: tuple[str, ...] = ()  # the peer URLs that `member update` has taken from it
     evidence: Evidence = field(default_factory=Evidence)
 
     @classmethod

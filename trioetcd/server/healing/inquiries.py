@@ -144,7 +144,7 @@ class Inquiries:
     async def has_own_data(self, peer: Peer) -> bool | None:
         """Whether the peer's database has all of this member's data; None if it is not known."""
         write, revision = self._last_write(), self._data.revision
-        if write is None or write[0] > self._core.log.applied:
+        if write is None or write[0] > self._core.log.applied:  # the database may lack a write
             return None
         confirmed = await self._confirmed_standing(peer, Confirmation(revision=revision))
         if confirmed is None:
@@ -154,7 +154,10 @@ class Inquiries:
         return is_equal and write == self._last_write()
 
     def _last_write(self) -> tuple[int, int] | None:
-        """None unless this member is the only voter; otherwise its log may lack a write."""
+        """The index and digest of the last request in the log that may have changed data.
+
+        None unless this member is the only voter, because its log may otherwise lack a write.
+        """
         is_alone = self._core.configuration.is_alone(self._core.id)
         return self._digests.last_write() if is_alone else None
 

@@ -72,8 +72,11 @@ def missing_for_election(
     responses: Mapping[NodeID, Standing | EtcdError],
     standings: Mapping[NodeID, Standing],
 ) -> str:
-    """Name the members that cannot take part in an election, and why."""
-    if leaders := {one.leader for one in standings.values() if not one.token} - {0, own_id}:
+    """Name the members that cannot take part in an election, and why.
+
+    The text continues the sentence "this member abstains, and waits for".
+    """
+    if leaders := {one.leader for one in standings.values() if not one.abstains} - {0, own_id}:
         return f"the leader {max(leaders):x}, which others follow: check the network between them"
     # Without its data this member does not know which of its callers are replicas.
     replicas = [peer for peer, standing in standings.items() if standing.is_replica]
@@ -84,13 +87,16 @@ def missing_for_election(
             absent += [] if _runs_etcd(response) else [f"{peer:x} ({response})"]
         elif peer not in standings:
             absent.append(f"{peer:x} (it has another history)")
-        elif response.token or response.is_copy:
+        elif response.abstains or response.is_copy:
             absent.append(f"{peer:x} (it abstains, too)")
     if absent:
         # A silent member may lead a majority on the other side of a partition.
         have_all_responded = responses.keys() <= standings.keys()
         voters = {own_id}.union(*(standing.voters for standing in standings.values()))
-        unusable = {own_id, *(peer for peer, one in standings.items() if one.token or one.is_copy)}
+        unusable = {
+            own_id,
+            *(peer for peer, one in standings.items() if one.abstains or one.is_copy),
+        }
         advice = f"start the other members, or check the network; {IF_MAJORITY_IS_LOST}"
         if have_all_responded and 0 < 2 * len(voters - unusable) <= len(voters):
             advice = f"if no majority has its data, {FORCE_LATEST}"

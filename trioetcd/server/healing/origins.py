@@ -3,6 +3,14 @@
 Inbox     none: the arbiter reports the callers.
 Waits on  other members, for their origins; an executor, to save the origin.
 Restarts  yes: nothing in it is expected to fail.
+
+An origin has two digests: `seed`, of the data with which the cluster began, and `first`, of the
+first request in its log.  Each is 0 while it is unknown.  The origin is *settled* once this member
+has a committed request.  Until then it is read from the log each time, since a leader may replace
+that request.
+
+A member whose log begins with a snapshot may be settled without knowing `first`.  It then learns
+the digest from a peer.  If all members have lost it, they record FORGOTTEN instead.
 """
 
 from collections.abc import Callable
@@ -48,7 +56,7 @@ class Origins:
         self._membership = membership
         self._links = links
         self._first_in_log = first_in_log
-        self._callers: set[NodeID] = set()
+        self._callers: set[NodeID] = set()  # the members that have been accepted since the startup
 
     @property
     def own(self) -> Origin:
@@ -57,9 +65,9 @@ class Origins:
         origin = identity.origin
         if origin.is_settled:
             return origin
-        if (log.term(log.offset) or 0) > FIRST_TERM:
+        if (log.term(log.offset) or 0) > FIRST_TERM:  # the log in memory begins after an election
             first = self._first_in_log()
-            # Without it the snapshot may be a leader's, whose history has another seed.
+            # If the disk lacks the first request, the snapshot may be a leader's with another seed.
             origin = Origin(origin.seed if first else 0, first, is_settled=True)
         elif (entry := first_request(log.entries())) is not None:
             origin = Origin(origin.seed, digest(entry.data), entry.index <= log.committed)

@@ -61,7 +61,9 @@ class HealingRequester:
     ) -> None:
         """With `may_be_alone`, the settings name no other member.
 
-        With `has_unused_copy`, the member has started as a copy (see `Storage`), and abstains.
+        With `has_unused_copy`, the member has started on an earlier copy of its files, and has left
+        its recovery to a leader.  If no leader appears for long, it starts again, because only a
+        startup compares the copy with those of the other members.
         """
         self._given_up = given_up
         self.has_unused_copy = has_unused_copy
@@ -91,7 +93,7 @@ class HealingRequester:
             if standing.leader == peer:
                 self._leader_seen_at = trio.current_time()
                 return await self._request_healing(abstainer, peer, standing)
-        for peer, standing in standings.items():
+        for peer, standing in standings.items():  # no member leads, but one of two voters may heal
             can_heal = phase is HealingPhase.CONNECTED and is_other_of_two(own, peer, standings)
             if can_heal or is_only_source(own, peer, standing):
                 return await self._request_healing(abstainer, peer, standing)

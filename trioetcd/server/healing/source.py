@@ -84,7 +84,7 @@ class HealingSource:
         self._reads = reads
         self._proposals = proposals
         self._log = log
-        self._fenced: dict[NodeID, int] = {}  # the tokens for which a fence is committed
+        self._fenced: dict[NodeID, int] = {}  # for each member, the token of its last fence
 
     async def heal(self, request: bytes) -> bytes:
         """The RPC `HEAL`; returns when the member has the snapshot.  Raises EtcdError."""
@@ -113,7 +113,8 @@ class HealingSource:
         if core.leading_term != term:
             raise NotLeader
         self._log.warning("healing a member whose log is incomplete", peer_id=f"{peer:x}")
-        # That reopens the streams to all members, and nothing counts on a replica's word.
+        # The record of a healing reopens the streams to all members.  A replica needs none, because
+        # no quorum counts on its earlier process.
         if not core.configuration.is_replica(peer):
             await self._arbiter.note_healed({peer: core.log.committed + 1})
         await self._proposals.propose_as_leader("alarm", b"", term)  # lists the alarms
@@ -136,6 +137,7 @@ class HealingSource:
     def _is_in_every_quorum(self, peer: NodeID) -> bool:
         """Whether this intact member and the peer are the only voters, whatever is committed."""
         core = self._core
+        # Entries that have a type are changes of the members.
         pending = (one for one in core.log.entries() if one.type and one.index > core.log.applied)
         may_change = any(_may_bypass(entry, core.id) for entry in pending)
         is_intact = core.has_state and core.abstainer is None

@@ -16,28 +16,44 @@ from trioetcd.wire.support.fan_out import ask_all
 
 
 class Standing(NamedTuple):
-    """Sent with each stream to a member, and in response to the RPC `STANDING`."""
+    """Sent with each stream to a member, and in response to the RPC `STANDING`.
+
+    The names of the fields are the keys of the JSON that is sent.
+    """
 
     origin: Origin
-    commit: int
-    leader: NodeID
-    token: int  # of a member that abstains, else 0; see `Abstainer`
-    healed_at: dict[NodeID, int]  # see `Identity`
+    commit: int  # its commit index
+    leader: NodeID  # 0 if it knows none
+    # 0 unless the member abstains.  It is then a random number, which the snapshot that heals the
+    # member has to carry.
+    token: int
+    # For each member that was healed: a process of it with a lower commit index is outdated.
+    healed_at: dict[NodeID, int]
     is_replica: bool = False  # the receiver may not list it
     is_in_memory: bool = False  # it has no data directory
-    last_request: tuple[int, int] = (0, 0)  # see `RequestDigests.last`
+    last_request: tuple[int, int] = (0, 0)  # the index and digest of the last committed request
     last_entry: tuple[int, int] = (0, 0)  # the term and the index
-    is_copy: bool = False  # see `startup/decision/earlier_copy.py`
+    # It is starting on an earlier copy of its files, and waits to compare its log with the others'.
+    is_copy: bool = False
     has_listed_url: bool = False  # its own member list has a peer URL that it advertises
     voters: frozenset[NodeID] = frozenset()  # as it has applied them
-    era: int = 0  # see `Membership.era`
-    removed: frozenset[NodeID] = frozenset()  # only in the RPC: it could exceed a header's limit
+    era: int = 0  # of its member list; each `--force-new-cluster` raises it
+    # The members that it has removed.  Only the RPC has them: they could exceed a header's limit.
+    removed: frozenset[NodeID] = frozenset()
     process: int = 0  # a random number that differs after each startup
     is_moving: bool = False  # `member update` has changed its peer URLs while this process served
-    former_urls: tuple[str, ...] = ()  # see `OwnAddress.former`
+    former_urls: tuple[str, ...] = ()  # the peer URLs that `member update` has taken from it
     has_write: bool = False  # only in response to a `Confirmation`
     data_digest: int = 0  # likewise
-    is_twin: bool = False  # see `Evidence`
+    is_twin: bool = False  # it was refused as a second process under its member's id
+
+    @property
+    def abstains(self) -> bool:
+        return bool(self.token)
+
+    @property
+    def last_index(self) -> int:
+        return self.last_entry[1]
 
     def encode(self) -> bytes:
         lists = {
@@ -92,8 +108,8 @@ class Confirmation(NamedTuple):
     whether it has committed `write`, and gives the digest of its data at `revision`.
     """
 
-    write: tuple[int, int] = (0, 0)  # see `RequestDigests.last_write`
-    revision: int = 0  # see `DataDigests.at`; 0 asks for no digest
+    write: tuple[int, int] = (0, 0)  # the index and digest of the caller's last write; or none
+    revision: int = 0  # 0 asks for no digest
 
     def encode(self) -> bytes:
         return b"%x %x %x" % (*self.write, self.revision)

@@ -1,4 +1,16 @@
-"""The inputs of `judge`: what this member knows about itself, and about one peer.  Pure."""
+"""The inputs of `judge`: what this member knows about itself, and about one peer.
+
+`judge` is the pure function that decides whether a peer is accepted.  It gets an `Own` and a
+`Peer`.  Each has a `Standing`, which is what a member says about its log and its voters.
+
+Some facts about a peer need I/O.  A rule that lacks one returns a `Question`.  The arbiter then
+fetches the answer, puts it into a copy of the `Peer`, and calls `judge` again.
+
+A member's *origin* tells histories with the same cluster id apart.  It consists of `seed`, a digest
+of the data with which the cluster began, and `first`, a digest of the first request in its log.
+
+Pure.
+"""
 
 from collections.abc import Mapping
 from dataclasses import dataclass, field
@@ -13,9 +25,9 @@ from trioetcd.server.healing.evidence import Evidence
 from trioetcd.server.healing.standing import Standing
 from trioetcd.server.peer.protocol import Objection
 
-# For a peer that has sent no standing.  Its real commit index is unknown, so this one is high
-# enough that `check_healing` never refuses the peer.
-_UNTOLD = Standing(Origin(), commit=1 << 64, leader=0, token=0, healed_at={})
+# For a peer that has sent no standing, as a member of etcd.  A process counts as outdated if its
+# commit index is below that of its member's last healing.  This index is too high for that.
+_NO_STANDING = Standing(Origin(), commit=1 << 64, leader=0, token=0, healed_at={})
 
 
 @dataclass(frozen=True)
@@ -36,7 +48,7 @@ class Own:
 
     @property
     def abstains(self) -> bool:
-        return bool(self.standing.token)
+        return self.standing.abstains
 
     @property
     def listing(self) -> Member | None:
@@ -51,15 +63,23 @@ class Own:
     @property
     def was_restored_or_forced(self) -> bool:
         """Whether an operator has begun this history, or this member list, on purpose."""
-        return self.standing.origin.seed not in (0, EMPTY) or not self.membership.is_in_era(0)
+        began_with_data = self.standing.origin.seed not in (0, EMPTY)  # 0 is an unknown seed
+        was_forced = not self.membership.is_in_era(0)  # each force begins a new era
+        return began_with_data or was_forced
 
     def relation_to(self, origin: Origin) -> Relation:
+        """Whether another member's history is the same as this one's, foreign, or unproven.
+
+        It is unproven while only one of the two has committed a request.  But a restored member
+        remembers the histories that it has refused, and these stay foreign.
+        """
         found = relation(self.standing.origin, origin)
         has_left = found is Relation.UNPROVEN and origin.first in self.evidence.left_histories
         return Relation.FOREIGN if has_left else found
 
     def knows_as_twin(self, peer: Peer) -> bool:
-        return any(mark in self.evidence.twins for mark in peer.marks)
+        """Whether this member has refused the peer as a second process under a member's id."""
+        return any(key in self.evidence.twins for key in peer.twin_keys)
 
     def misses_any(self, voters: frozenset[NodeID]) -> bool:
         """Whether one of these voters is neither a voter here, nor has been removed."""
@@ -69,7 +89,7 @@ class Own:
 class Testimony(NamedTuple):
     """The member lists from which a member without data learns whether it has run before."""
 
-    of_caller: ClusterView | None
+    of_caller: ClusterView | None  # None if the caller has not responded
     of_voters: Mapping[NodeID, ClusterView | None]  # None for a voter that has not responded
     has_waited: bool  # the member has been asking for long enough to do without a proof
 
@@ -80,23 +100,29 @@ class Peer:
 
     id: NodeID
     urls: tuple[str, ...]  # the peer URLs that it advertises, or at which it was dialed
-    standing: Standing = _UNTOLD
+    standing: Standing = _NO_STANDING
     objection: Objection | None = None  # with which it has refused this member's stream
-    # The process that this member's link has last found at the peer's listed URLs, or 0.
+    # The `Standing.process` that this member's link has last found at the peer's listed URLs, or 0.
     process_at_urls: int = 0
-    listed_urls: tuple[str, ...] = ()  # in its own member list, if that has it
+    listed_urls: tuple[str, ...] = ()  # the peer's URLs in its own member list, if it has any
     host: str = ""  # from which it calls
 
-    # The answers to each `Question`; None until it has been asked.
+    # The answers to the questions, which are named in capitals.  None: there is no answer yet.
+    # WRITES: the peer has committed a request that this member's log lacks.
     has_other_writes: bool | None = None
+    # RESPONDERS: the processes that respond at the peer's listed URLs, and whether the peer
+    # responds at a URL that `member update` has taken from it.
     responders: frozenset[int] | None = None
-    is_at_former_url: bool = False  # comes with `responders`
+    is_at_former_url: bool = False
+    # TESTIMONY: the member lists of the peer and of its voters.
     testimony: Testimony | None = None
+    # DATA: the peer's database has all of this member's data.
     has_own_data: bool | None = None
+    # VIEW: the peer's member list, whether a quorum on its side has just confirmed its leader, and
+    # whether it has committed all that clients have written here.  The last is false unless this
+    # member is the only voter.
     view: ClusterView | None = None
-    # These two come with `view`.  A quorum on the peer's side has just confirmed its leader:
     has_leader: bool = False
-    # The peer has committed all that clients have written here; only an only voter asks that:
     has_own_writes: bool = False
 
     @property
@@ -111,6 +137,6 @@ class Peer:
         return self.listed_urls if is_default and self.listed_urls else self.urls
 
     @property
-    def marks(self) -> tuple[int, int]:
+    def twin_keys(self) -> tuple[int, int]:
         """The numbers by which a twin is remembered: its process, and a digest of its URLs."""
         return self.standing.process, digest(b"%x" % self.id, *map(str.encode, self.shown_urls))

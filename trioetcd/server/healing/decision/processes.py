@@ -67,11 +67,12 @@ def check_address(own: Own, peer: Peer) -> Verdict | None:
     if listed is None or own.listing is None:
         return None  # this member's list is from before one of the two was added
     if theirs.process and theirs.process == peer.process_at_urls:
-        return None
+        return None  # the link has reached this very process at the listed URL
     is_advertised = share_address(listed.peer_urls, peer.urls)
     if not is_advertised and _has_other_url_by_right(own, peer, listed):
         return None
     is_twin = own.knows_as_twin(peer)
+    # The link is connected to another process at the listed URL.
     is_contested = peer.process_at_urls and peer.id in own.connected
     if is_advertised and not (is_twin or is_contested):
         return None
@@ -82,6 +83,7 @@ def check_address(own: Own, peer: Peer) -> Verdict | None:
     # A twin stays one while the real member restarts; otherwise it would take that member's place.
     if peer.responders or is_twin:
         return refuse("twin", Twin(), _TWIN_REFUSED)
+    # From here on, no process responds at the listed URL.
     if is_advertised:
         return None
     if _is_left_behind(peer, listed):
@@ -161,7 +163,7 @@ def check_healing(own: Own, peer: Peer) -> Verdict | None:
     commits an entry, and sends a snapshot.  So the healed process has reached the recorded index,
     and no earlier process has.  docs/internals/recovery.md has the whole argument.
     """
-    if peer.standing.token:  # its request to be healed
+    if peer.standing.abstains:
         return refuse("abstains", _ABSTAINS)
     if peer.standing.commit < own.standing.healed_at.get(peer.id, 0):
         return refuse("outdated", Refused(Status.FAILED_PRECONDITION, _OUTDATED))

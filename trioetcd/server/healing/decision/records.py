@@ -41,14 +41,14 @@ def after_verdict(own: Own, peer: Peer, verdict: Verdict) -> Evidence:
 
 def _twins_with(own: Own, twin: Peer) -> tuple[int, ...]:
     """A twin's URLs outlast its restarts, but identify it only if they are not the listed ones."""
-    process, urls = twin.marks
+    process, urls = twin.twin_keys
     is_listed = share_address(twin.shown_urls, own.membership.members[twin.id].peer_urls)
-    mark, known = process if is_listed else urls, own.evidence.twins
-    return known if mark in (0, *known) else (*known, mark)[-MAX_TWINS:]
+    key, known = process if is_listed else urls, own.evidence.twins
+    return known if key in (0, *known) else (*known, key)[-MAX_TWINS:]
 
 
 def _twins_without(own: Own, peer: Peer) -> tuple[int, ...]:
-    return tuple(mark for mark in own.evidence.twins if mark not in peer.marks)
+    return tuple(key for key in own.evidence.twins if key not in peer.twin_keys)
 
 
 def after_read(own: Own, peer: Peer) -> Evidence:

@@ -68,6 +68,7 @@ def compare_members(own: Own, peer: Peer) -> Verdict | None:
 
 
 def _diverged(own: Own) -> set[NodeID]:
+    """The peers that knew more voters after a linearizable read here, and still do."""
     return {peer for peer, voters in own.evidence.diverged.items() if own.misses_any(voters)}
 
 
@@ -130,8 +131,8 @@ def is_only_source(own: Own, peer: NodeID, theirs: Standing) -> bool:
     return (
         own.standing.voters == {own.id}
         and theirs.voters == {own.id, peer}
-        and not (theirs.token or theirs.is_twin)
-        and theirs.commit > own.standing.last_entry[1]
+        and not (theirs.abstains or theirs.is_twin)
+        and theirs.commit > own.standing.last_index
         and is_later_state(own, theirs)
     )
 
@@ -147,10 +148,10 @@ def is_other_of_two(own: Own, peer: NodeID, standings: Mapping[NodeID, Standing]
     has_other_voters = own.standing.origin.is_settled and own.standing.voters - {own.id, peer}
     return (
         theirs.voters == {own.id, peer}
-        and not (theirs.token or theirs.is_copy or theirs.is_twin or has_other_voters)
+        and not (theirs.abstains or theirs.is_copy or theirs.is_twin or has_other_voters)
         and theirs.commit > own.standing.commit
         and all(
-            other.commit <= theirs.last_entry[1] and (one == peer or one not in other.voters)
+            other.commit <= theirs.last_index and (one == peer or one not in other.voters)
             for one, other in standings.items()
             if one not in theirs.removed
         )
