@@ -24,7 +24,7 @@ from trioetcd.actors.mvcc.rows import is_tombstone
 from trioetcd.actors.snapshot.actor import Retention
 from trioetcd.client import Retry
 from trioetcd.server.healing.given_up import GivenUpData
-from trioetcd.server.integrity.outvoted import OutvotedMark
+from trioetcd.server.integrity.outvoted import OutvotedState
 from trioetcd.wire.errors import EtcdError, MemberDiffers, Refused
 from trioetcd.wire.http import HTTPRequest
 from trioetcd.wire.support.tasks import background_tasks
@@ -264,7 +264,7 @@ def test_the_backup_gets_the_majoritys_keys(tmp_path):
     world = World(tmp_path / "archive")
 
     async def play(operator: Operator) -> None:
-        with patch.object(OutvotedMark, "set", autospec=True):  # until it has archived its keys
+        with patch.object(OutvotedState, "set", autospec=True):  # until it has archived its keys
             for member in operator.cluster.members:
                 member.backup = world.archive, world.executor
             await operator.falsify("m1")
@@ -373,9 +373,9 @@ def test_a_result_about_an_earlier_process_is_refused():
 
 @pytest.fixture
 def no_mark():
-    with patch.object(OutvotedMark, "set", autospec=True) as set_mark:
+    with patch.object(OutvotedState, "set", autospec=True) as set_state:
         yield
-    assert not set_mark.called
+    assert not set_state.called
 
 
 @pytest.mark.parametrize(

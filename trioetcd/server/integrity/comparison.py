@@ -3,6 +3,16 @@
 It always runs, because it compares checksums that the members keep anyway (`fingerprints.py`).  The
 checks in `corruption.py`, which read all keys and raise an alarm, are optional.  Members that run
 etcd have no fingerprints, and are not compared.
+
+One comparison has these steps:
+
+1. `_collect` takes the leader's fingerprint, and sends it to each peer as the *question*.  A peer
+   responds with its own fingerprint, whose checksum of the keys is for the question's revision.
+2. The leader takes another fingerprint.  A peer with the same history lies between the two, which
+   `compare` checks for keys, leases and users.  `Differences` keeps the results for the log and
+   the metrics.
+3. `_judge` counts which voters have the same keys.  It tells each member that has become
+   outvoted, or has ceased to be, once two polls in a row have found that.
 """
 
 from collections.abc import Callable
@@ -18,7 +28,7 @@ from trioetcd.server.api.pipeline.reads import Reads
 from trioetcd.server.integrity.differences import KEYS, PARTS, Differences, Fingerprint, compare
 from trioetcd.server.integrity.fingerprints import APPLY_SECONDS, CHECKSUM_SECONDS, Fingerprints
 from trioetcd.server.integrity.majority import Poll, Tally
-from trioetcd.server.integrity.outvoted import REMEDY, OutvotedMark
+from trioetcd.server.integrity.outvoted import REMEDY, OutvotedState
 from trioetcd.server.peer.links import Links
 from trioetcd.server.peer.protocol import FINGERPRINT, OUTVOTED
 from trioetcd.wire.errors import EtcdError, Refused, Status, Stopped
@@ -35,7 +45,7 @@ class Comparison:
     def __init__(
         self,
         fingerprints: Fingerprints,
-        mark: OutvotedMark,
+        own_state: OutvotedState,
         core: Raft,
         membership: Membership,
         links: Links,
@@ -48,7 +58,7 @@ class Comparison:
     ) -> None:
         """`renew_backup` has the continuous backup, if there is one, archive a new snapshot."""
         self.fingerprints = fingerprints
-        self.mark = mark
+        self.own_state = own_state
         self._core = core
         self._membership = membership
         self._links = links
@@ -84,7 +94,7 @@ class Comparison:
         return sorted(others)
 
     async def _compare_with(self, peers: list[int], tally: Tally) -> bool:
-        """Return whether the result is clear for all members that have responded."""
+        """Return False if a result is open or unconfirmed, so that the next one has to be soon."""
         before, answers = await self._collect(peers)
         if ahead := [peer for peer, one in answers.items() if one.applied > before.applied]:
             try:  # a peer may apply an entry before the leader does
@@ -145,7 +155,7 @@ class Comparison:
 
         async def tell(member: int) -> None:
             if member == self._own:
-                await self.mark.set(changes[member])
+                await self.own_state.set(changes[member])
             else:
                 request = bytes([changes[member]]) + _question(own)
                 await self._links.call_connected(member, OUTVOTED, request, self._request_timeout)
@@ -161,12 +171,13 @@ class Comparison:
         if not self.fingerprints.has_answered(request[1:]):
             raise Refused(Status.FAILED_PRECONDITION, "the comparison is outdated")
         try:
-            await self.mark.set(bool(request[0]))
+            await self.own_state.set(bool(request[0]))
         except ActorStopped:
             raise Stopped from None
         return b""
 
     def _report(self, known: set[tuple[int, str]]) -> None:
+        """Log the differences; `known` are those that were confirmed before this comparison."""
         found, log = self.differences.confirmed, self._log
         if found and (found != known or trio.current_time() >= self._remind_at):
             self._remind_at = trio.current_time() + REMINDER_SECONDS

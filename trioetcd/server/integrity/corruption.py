@@ -40,6 +40,7 @@ VERIFY_SECONDS = 300.0  # for a member to verify its database before that
 RECHECK_SECONDS = 5.0  # at least, before a comparison is repeated: incomplete, or during an alarm
 RECHECK_FACTOR = 10  # that pause, in durations of the last comparison
 ALONE_SECONDS = 60.0  # the same for a sole member, which rests; it may have a removed one's alarm
+CURRENT = 0  # as the revision of a hash: the member's current one
 NO_MEMBER = 0  # in an alarm, as in etcd: no majority shows which member is corrupt
 
 Hash = etcdserverpb.HashKVResponse
@@ -76,8 +77,9 @@ class CorruptionChecks:
         self._proposals = proposals
         self._log = log
         self._timeout = HASH_SECONDS + proposals.timeout
-        self._confirmed: object = None  # the last difference that a verification has left as it was
-        self._confirmed_blame: list[int] = []
+        # The members' states after the last verification of their databases, and whom they blame.
+        self._verified_states: object = None
+        self._verified_blame: list[int] = []
 
     async def verified_hash(self, request: bytes) -> bytes:
         """The RPC: like HashKV, after a check of the whole database.  Raises MemberDamaged."""
@@ -119,11 +121,10 @@ class CorruptionChecks:
             self._log.info("initial corruption checking passed; no corruption")
 
     async def _compare_initially(self) -> list[int]:
-        own = await self._hash(0)
+        own = await self._hash(CURRENT)
         hashes = {self._own: own.hash}
-        for other, remote in (
-            await self._request_hashes(own.hash_revision, self._others())
-        ).items():
+        remotes = await self._request_hashes(own.hash_revision, self._others())
+        for other, remote in remotes.items():
             is_comparable = remote.compact_revision == own.compact_revision
             if is_comparable:
                 hashes[other] = remote.hash
@@ -208,14 +209,15 @@ class CorruptionChecks:
         A member may respond with a revision that this leader has yet to apply.  So the leader reads
         its own revision again after the responses: a member that is still ahead differs from it.
         """
-        first = await self._hash(0)
+        first = await self._hash(CURRENT)
         remote = await self._request_hashes(first.hash_revision, self._others())
         await self._reads.current()
-        again = await self._hash(0)
+        again = await self._hash(CURRENT)
         same = (first.hash_revision, first.compact_revision)
         at = {"revision_1": first.hash_revision, "compact_revision_1": first.compact_revision}
         at |= {"revision_2": again.hash_revision, "compact_revision_2": again.compact_revision}
         if (again.hash_revision, again.compact_revision) == same and again.hash != first.hash:
+            # The leader differs from itself.  If damage explains that, a repair follows instead.
             self._log.warning("found hash mismatch", hash_1=first.hash, hash_2=again.hash, **at)
             if await self._backend.is_intact():
                 await self._alarm(self._own)
@@ -304,7 +306,8 @@ class CorruptionChecks:
     ) -> list[int]:
         """The members to blame for these hashes at a revision, after all have verified their data.
 
-        `ahead` are those with a revision that the leader does not have.
+        `ahead` are those with a revision that the leader does not have.  That is a difference even
+        if the hashes are equal, so the *state* by which members are compared includes it.
 
         Raises:
             MemberDamaged: this member's database is damaged.
@@ -312,7 +315,9 @@ class CorruptionChecks:
         states = {member: (member in ahead, value) for member, value in hashes.items()}
         if not self._blame(states):
             return []
-        if self._confirmed != states:  # else every check during an alarm would read all databases
+        # The same difference is verified only once, or each check during an alarm would read all
+        # databases.
+        if self._verified_states != states:
             others = [member for member in hashes if member != self._own]
             answers, verified = await self._request_verified(revision, others)
             compacted = answers[self._own].compact_revision
@@ -321,8 +326,8 @@ class CorruptionChecks:
                 for member, answer in answers.items()
                 if member in ahead or answer.compact_revision == compacted
             }
-            self._confirmed, self._confirmed_blame = again, self._blame(again, verified)
-        return self._confirmed_blame
+            self._verified_states, self._verified_blame = again, self._blame(again, verified)
+        return self._verified_blame
 
     def _blame(self, states: Mapping[int, Hashable], verified: Collection[int] = ()) -> list[int]:
         """The members whose state is not the majority's; `NO_MEMBER` if no state has a majority.

@@ -58,11 +58,11 @@ def compare(
     `term` is that of the leader's entry at the peer's index; 0 if it is unknown.
     """
     if peer.applied <= after.applied and term and peer.term not in (0, term):
-        return {KEYS: False}
-    if peer.applied < before.applied:
+        return {KEYS: False}  # the peer has applied another entry at that index
+    if peer.applied < before.applied:  # it is behind, and so cannot have a later revision
         return {KEYS: False} if peer.revision > before.revision else {}
     if peer.applied == before.applied:
-        after = before
+        after = before  # the peer must have exactly that state
     same = {}
     if not (
         peer.applied <= after.applied

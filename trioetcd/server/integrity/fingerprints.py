@@ -44,8 +44,10 @@ class Fingerprints:
         self._rows = state.rows
         self._store = state.store
         self._history = HistoryChecksum(state.store)
-        self._users: dict[tuple[int, int], int] = {}  # by the counts of reloads and of changes
-        self._answered: tuple[bytes, int] | None = None  # a request, and the count of reloads then
+        # `rows.reloads` counts how often the database was replaced, as by a leader's snapshot.
+        # The last checksum of the users, by the counts of reloads and of changes to users.
+        self._users: dict[tuple[int, int], int] = {}
+        self._answered: tuple[bytes, int] | None = None  # the last request, and the reloads then
 
     async def respond(self, request: bytes) -> bytes:
         """The RPC: answer the leader's fingerprint with this member's.  Raises EtcdError."""
@@ -104,6 +106,7 @@ class Fingerprints:
     async def checksum_of_keys(self, leader: Fingerprint) -> int | None:
         """Return `Fingerprint.keys`.  Call it within `limiting_compaction`, after `take`."""
         store, backend, reloads = self._store, self._backend, self._rows.reloads
+        # The leader's compaction is applied here, and no later one has begun to remove rows.
         can_reach = store.begun_compaction <= leader.compacted <= max(store.compact_revision, 0)
         if not (can_reach and 0 < leader.revision <= store.revision) or backend.is_defragmenting:
             return None

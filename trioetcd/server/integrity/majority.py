@@ -103,6 +103,7 @@ class Tally:
 
         `outvoted` are the members that have called themselves outvoted in this poll.
         """
+        # A finding is news if a member agrees and is outvoted, or disagrees and is not.
         news = {one: agrees for one, agrees in findings.items() if agrees == (one in outvoted)}
         changes = {one: not agrees for one, agrees in news.items() if self._last.get(one) == agrees}
         self._last |= findings

@@ -12,7 +12,7 @@ that the majority lacks, so only an operator may delete them.
 - It even campaigns, because it may be the only running voter that has all committed entries.  But
   as a leader it starts none of a leader's duties, and hands over as soon as it can.
 
-The mark is part of the member's `Evidence`, so it outlasts restarts.
+Being outvoted is part of the member's `Evidence`, so it outlasts restarts.
 """
 
 import random
@@ -44,8 +44,15 @@ REMEDY = (
 SAVE_PAUSE_SECONDS = 5.0  # after a failed attempt to save the database
 
 
-class OutvotedMark:
-    """Records that this member is outvoted, and saves its database before that is replaced."""
+class OutvotedState:
+    """Records that this member is outvoted, and saves its database before that is replaced.
+
+    A leader's snapshot is refused until `GivenUpData.save` has written the database to a file,
+    once for each time that the member becomes outvoted.
+
+    A damaged database is the exception.  `save` then returns without writing anything, and the
+    snapshot is accepted, because the repair keeps the damaged file under another name.
+    """
 
     def __init__(
         self,
@@ -62,15 +69,15 @@ class OutvotedMark:
         self._client_refusal = client_refusal
         self._identity_file = identity_file
         self._backend = backend
-        self._given_up = given_up
+        self._given_up_data = given_up
         self._log = log
         self._give_up_proposals = give_up_proposals
-        self._changes = 0  # of the mark, in this process
-        self._saved_after: int | None = None  # the changes before the database was last saved
+        self._version = 0  # counts the calls of `set` since the startup
+        self._saved_version: int | None = None  # `_version` when the last successful save began
         self._snapshot_offered = trio.Event()
-        self.cannot_save = False  # so that it stays behind the leader
+        self.cannot_save = False  # the last save has failed, so the member stays behind the leader
         if self._gate.is_outvoted:
-            self._log_mark()
+            self._log_state()
 
     def refuses_snapshot(self) -> bool:
         """Whether a leader's snapshot has to wait for `save_on_demand`, which this starts."""
@@ -80,8 +87,8 @@ class OutvotedMark:
 
     def _is_unsaved(self) -> bool:
         backend = self._backend
-        has_keys = backend.backend.applied_index > 0 and not backend.damage  # a repair keeps those
-        return self._gate.is_outvoted and has_keys and self._saved_after != self._changes
+        has_keys = backend.backend.applied_index > 0 and not backend.damage
+        return self._gate.is_outvoted and has_keys and self._saved_version != self._version
 
     async def save_on_demand(
         self, *, task_status: trio.TaskStatus[None] = trio.TASK_STATUS_IGNORED
@@ -95,9 +102,9 @@ class OutvotedMark:
             self._snapshot_offered, self.cannot_save = trio.Event(), False
 
     async def _try_to_save(self) -> None:
-        changes = self._changes
+        version = self._version
         try:
-            await self._given_up.save()
+            await self._given_up_data.save()
         except (EtcdError, OSError) as error:
             if not self.cannot_save:
                 text = "this member cannot catch up, because it cannot save its own data"
@@ -105,22 +112,23 @@ class OutvotedMark:
             self.cannot_save = True
             await trio.sleep(SAVE_PAUSE_SECONDS)
         else:
-            if not self._backend.damage:  # else nothing may have been written
-                self._saved_after = changes
+            # `save` has skipped a damaged database, which must not count as saved after its repair.
+            if not self._backend.damage:
+                self._saved_version = version
 
     async def set(self, is_outvoted: bool) -> None:
-        """Set or clear the mark.  Raises ActorStopped."""
+        """Record whether this member is outvoted.  Raises ActorStopped."""
         identity = self._identity_file.identity
         identity.evidence = replace(identity.evidence, is_outvoted=is_outvoted)
-        self._changes += 1
-        self._client_refusal.note_evidence()
-        self._log_mark()
+        self._version += 1
+        self._client_refusal.note_evidence()  # copies the evidence to `gate.is_outvoted`
+        self._log_state()
         if is_outvoted:
             self._give_up_proposals()  # their results would come from this member's keys
             await self._backend.inbox.send(Verify())  # if damage is the cause, a repair follows
         await self._identity_file.save()
 
-    def _log_mark(self) -> None:
+    def _log_state(self) -> None:
         if self._gate.is_outvoted:
             text = "this member refuses clients, because its keys differ from the majority's"
             self._log.error(text, remedy=REMEDY)

@@ -72,8 +72,8 @@ class Rebuilder:
         The old database stays where it is until the new one is durable.
         """
         engine, (index, term, _) = backend.engine, recovered.position
-        for entry in recovered.entries[: max(recovered.hard_state.commit - index, 0)][-1:]:
-            index, term = entry.index, entry.term
+        if committed := recovered.entries[: max(recovered.hard_state.commit - index, 0)]:
+            index, term = committed[-1].index, committed[-1].term
         try:
             deque(self.rebuild(engine, index, term), 0)
         except CannotRebuild:
@@ -150,7 +150,8 @@ def require_whole_log(disk: Disk, wal: str, snap: str) -> None:
     """Check that a log has all entries, without applying them.  Raises CannotRebuild."""
     require_beginning(disk, wal)
     with _explained():
-        (index, term, _), wanted = recover(disk, wal, snap).position, 1  # it has read the rest
+        index, term, _ = recover(disk, wal, snap).position  # this reads all entries after it
+        wanted = 1
         with closing(committed_entries(disk, wal, 1, index, term)) as slices:
             for entry in chain.from_iterable(slices):
                 if entry.index != wanted:

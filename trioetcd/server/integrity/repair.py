@@ -147,6 +147,11 @@ class Repair:
                 await self._disarm()
 
     async def _replace_database(self) -> None:
+        """Return once raft has installed another database, which ends `backend.damage`.
+
+        Whenever raft has no database on its way, this offers it a rebuilt one if there is one, and
+        otherwise asks the members.  The pause between attempts doubles.
+        """
         if not self._is_enabled:
             raise DatabaseDamaged(without_repairs(self.damage))
         self._log.error("repairing the database; clients are refused", error=self.damage)
@@ -161,9 +166,10 @@ class Repair:
         while self._backend.damage:
             if self._core.needs_state and trio.current_time() >= ask_at:
                 if rebuilt is not None:
-                    rebuilt = None if self._offer(rebuilt) else rebuilt
+                    if self._offer(rebuilt):
+                        rebuilt = None
                 elif (rebuilt := await self._copy_or_rebuild(pause)) is not None:
-                    continue
+                    continue  # offer it without a pause
                 ask_at, pause = trio.current_time() + pause, min(2 * pause, MAX_PAUSE)
             await trio.sleep(POLL_SECONDS)
 
@@ -213,6 +219,7 @@ class Repair:
         failures = {}
         links, leader = self._links, self._core.leader
         peers = links.peers_without_replicas
+        # The leader comes first, then the connected members, the others, and connected replicas.
         peers.sort(key=lambda one: (one != leader, not links.channel(one)))
         replicas = [one for one in links.peers if one not in peers and links.channel(one)]
         for peer in peers + replicas:

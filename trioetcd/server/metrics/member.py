@@ -97,23 +97,24 @@ def raft(
 ) -> Iterator[Family]:
     pending = len(dispatcher.pending) + proposals.pending
     failed = status.proposals_failed + proposals.timed_out
-    server = "etcd_server"
-    yield gauge(f"{server}_has_leader", "Whether a leader exists.", bool(status.leader))
-    yield gauge(f"{server}_is_leader", "Whether this member leads.", status.is_leader)
+    yield gauge("etcd_server_has_leader", "Whether a leader exists.", bool(status.leader))
+    yield gauge("etcd_server_is_leader", "Whether this member leads.", status.is_leader)
     yield counter(
-        f"{server}_leader_changes_seen_total", "Changes of leader seen.", status.leader_changes
+        "etcd_server_leader_changes_seen_total", "Changes of leader seen.", status.leader_changes
     )
     yield counter(
-        f"{server}_heartbeat_send_failures_total",
+        "etcd_server_heartbeat_send_failures_total",
         "Heartbeats a leader sent too late, for example because of a slow disk.",
         status.late_heartbeats,
     )
-    yield gauge(f"{server}_proposals_committed_total", "Proposals committed.", status.commit_index)
-    yield gauge(f"{server}_proposals_applied_total", "Proposals applied.", applied_index)
-    yield gauge(f"{server}_proposals_pending", "Pending proposals.", pending)
-    yield counter(f"{server}_proposals_failed_total", "Proposals that failed.", failed)
-    yield counter(f"{server}_slow_read_indexes_total", "Read indexes that timed out.", reads.slow)
-    yield counter(f"{server}_read_indexes_failed_total", "Read indexes refused.", reads.failed)
+    yield gauge(
+        "etcd_server_proposals_committed_total", "Proposals committed.", status.commit_index
+    )
+    yield gauge("etcd_server_proposals_applied_total", "Proposals applied.", applied_index)
+    yield gauge("etcd_server_proposals_pending", "Pending proposals.", pending)
+    yield counter("etcd_server_proposals_failed_total", "Proposals that failed.", failed)
+    yield counter("etcd_server_slow_read_indexes_total", "Read indexes that timed out.", reads.slow)
+    yield counter("etcd_server_read_indexes_failed_total", "Read indexes refused.", reads.failed)
 
 
 def replicas(

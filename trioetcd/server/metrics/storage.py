@@ -29,7 +29,8 @@ if TYPE_CHECKING:
     from trioetcd.server.metrics.disk_probe import DiskProbe
     from trioetcd.server.storage.disk_space import DiskSpace
 
-OLD_MVCC = "etcd_debugging_mvcc"  # names of etcd 3.4, which older dashboards query
+# Some metrics have both names, because older dashboards query the second, which is etcd 3.4's.
+MVCC_PREFIXES = "etcd_mvcc", "etcd_debugging_mvcc"
 
 
 def disks(measured: DiskSpace, is_aside: bool, steps_aside: int) -> Iterator[Family]:
@@ -44,14 +45,17 @@ def disks(measured: DiskSpace, is_aside: bool, steps_aside: int) -> Iterator[Fam
         room.add(max(left, 0), directory=directory)
         missing.add(max(-left, 0), directory=directory)
     yield from (free, size, room, missing)
-    disk = "trioetcd_disk"
     copy = usage.copy if usage else 0
-    yield gauge(f"{disk}_copy_bytes", "Space that is kept free for a defragmentation.", copy)
+    yield gauge("trioetcd_disk_copy_bytes", "Space that is kept free for a defragmentation.", copy)
     yield gauge(
-        f"{disk}_check_failed", "Whether free space cannot be measured.", bool(measured.meter.error)
+        "trioetcd_disk_check_failed",
+        "Whether free space cannot be measured.",
+        bool(measured.meter.error),
     )
-    yield gauge(f"{disk}_aside", "Whether it has stopped writing for lack of space.", is_aside)
-    yield counter(f"{disk}_aside_total", "How often it has stopped writing.", steps_aside)
+    yield gauge(
+        "trioetcd_disk_aside", "Whether it has stopped writing for lack of space.", is_aside
+    )
+    yield counter("trioetcd_disk_aside_total", "How often it has stopped writing.", steps_aside)
 
 
 def disk_stalls(probes: Mapping[str, DiskProbe]) -> Family:
@@ -71,18 +75,17 @@ def auto_reclaim(counts: Mapping[str, int]) -> Iterator[Family]:
 
 
 def log(wal: WalActor, written_bytes: int, saves: Histogram) -> Iterator[Family]:
-    disk = "etcd_disk"
     yield histogram(
-        f"{disk}_wal_fsync_duration_seconds",
+        "etcd_disk_wal_fsync_duration_seconds",
         "How long the log's fdatasync took.",
         wal.syncs,
     )
     yield histogram(
-        f"{disk}_wal_write_duration_seconds",
+        "etcd_disk_wal_write_duration_seconds",
         "How long writing to the log took, before its fdatasync.",
         wal.writes,
     )
-    yield gauge(f"{disk}_wal_write_bytes_total", "Bytes written to the log.", written_bytes)
+    yield gauge("etcd_disk_wal_write_bytes_total", "Bytes written to the log.", written_bytes)
     yield histogram(
         "etcd_snap_fsync_duration_seconds", "How long a snapshot's file took to save.", saves
     )
@@ -96,40 +99,38 @@ def log(wal: WalActor, written_bytes: int, saves: Histogram) -> Iterator[Family]
 def database(
     backend: BackendActor, engine: Engine, commit_times: Histogram, maintenance: MaintenanceService
 ) -> Iterator[Family]:
-    disk, mvcc = "etcd_disk", "etcd_mvcc"
     yield histogram(
-        f"{disk}_backend_commit_duration_seconds", "How long commits took.", commit_times
+        "etcd_disk_backend_commit_duration_seconds", "How long commits took.", commit_times
     )
     yield histogram(
-        f"{disk}_backend_defrag_duration_seconds",
+        "etcd_disk_backend_defrag_duration_seconds",
         "How long defragmentations took.",
         backend.defragmentations,
     )
     yield histogram(
-        f"{disk}_backend_snapshot_duration_seconds", "How long snapshots took.", backend.snapshots
+        "etcd_disk_backend_snapshot_duration_seconds", "How long snapshots took.", backend.snapshots
     )
     yield gauge(
-        f"{disk}_defrag_inflight", "Whether a defragmentation runs.", backend.is_defragmenting
+        "etcd_disk_defrag_inflight", "Whether a defragmentation runs.", backend.is_defragmenting
     )
-    for name in (mvcc, OLD_MVCC):
+    for name in MVCC_PREFIXES:
         yield gauge(f"{name}_db_total_size_in_bytes", "Size of the database.", engine.size())
     yield gauge(
-        f"{mvcc}_db_total_size_in_use_in_bytes",
+        "etcd_mvcc_db_total_size_in_use_in_bytes",
         "Bytes of the database that are in use.",
         engine.size_in_use(),
     )
-    yield gauge(f"{mvcc}_db_open_read_transactions", "Open readers.", engine.readers())
-    yield histogram(f"{mvcc}_hash_duration_seconds", "How long Hash took.", maintenance.hashes)
+    yield gauge("etcd_mvcc_db_open_read_transactions", "Open readers.", engine.readers())
+    yield histogram("etcd_mvcc_hash_duration_seconds", "How long Hash took.", maintenance.hashes)
     yield histogram(
-        f"{mvcc}_hash_rev_duration_seconds", "How long HashKV took.", maintenance.revision_hashes
+        "etcd_mvcc_hash_rev_duration_seconds", "How long HashKV took.", maintenance.revision_hashes
     )
 
 
 def damage(repair: Repair, scrubs: int) -> Iterator[Family]:
-    name = "trioetcd_database"
-    yield gauge(f"{name}_damaged", "Whether a repair is under way.", bool(repair.damage))
-    yield counter(f"{name}_repairs_total", "Damaged databases replaced.", repair.repairs)
-    yield counter(f"{name}_scrubs_total", "Scrubs that found no damage.", scrubs)
+    yield gauge("trioetcd_database_damaged", "Whether a repair is under way.", bool(repair.damage))
+    yield counter("trioetcd_database_repairs_total", "Damaged databases replaced.", repair.repairs)
+    yield counter("trioetcd_database_scrubs_total", "Scrubs that found no damage.", scrubs)
 
 
 def different_data(comparison: Comparison) -> Iterator[Family]:
@@ -140,15 +141,14 @@ def different_data(comparison: Comparison) -> Iterator[Family]:
         found.add(1, id=f"{member:x}", part=part)
     yield found
     meaning = "Whether the member stays behind, because it cannot save its differing data."
-    yield gauge("trioetcd_different_data_unsaved", meaning, comparison.mark.cannot_save)
+    yield gauge("trioetcd_different_data_unsaved", meaning, comparison.own_state.cannot_save)
 
 
 def keys(store: Store, requests: RequestTimes, applied: ApplyTimes) -> Iterator[Family]:
     counts = store.counts
     ranges = counts.ranges + sum(sum(one.counts) for one in requests.ranges.values())
     puts = counts.puts + applied.puts
-    debugging = "etcd_debugging_mvcc"
-    for name in ("etcd_mvcc", OLD_MVCC):
+    for name in MVCC_PREFIXES:
         yield counter(f"{name}_put_total", "Puts.", puts)
         yield counter(f"{name}_delete_total", "Deletions.", counts.deletes)
         yield counter(
@@ -156,68 +156,71 @@ def keys(store: Store, requests: RequestTimes, applied: ApplyTimes) -> Iterator[
         )
         yield counter(f"{name}_range_total", "Ranges.", ranges)
     yield gauge(
-        f"{debugging}_total_put_size_in_bytes",
+        "etcd_debugging_mvcc_total_put_size_in_bytes",
         "Bytes of the keys and values put since startup.",
         counts.put_bytes,
     )
-    yield gauge(f"{debugging}_keys_total", "Keys.", store.index.count(b"", None))
-    yield gauge(f"{debugging}_current_revision", "The revision.", store.revision)
+    yield gauge("etcd_debugging_mvcc_keys_total", "Keys.", store.index.count(b"", None))
+    yield gauge("etcd_debugging_mvcc_current_revision", "The revision.", store.revision)
     yield gauge(
-        f"{debugging}_compact_revision",
+        "etcd_debugging_mvcc_compact_revision",
         "The revision of the last compaction.",
         store.compact_revision,
     )
 
 
 def compaction(times: CompactionTimes, unix_seconds: float) -> Iterator[Family]:
-    debugging = "etcd_debugging_mvcc"
     finished = 0.0
     if times.finished_at is not None:
         finished = unix_seconds - (trio.current_time() - times.finished_at)
     yield counter(
-        f"{debugging}_db_compaction_keys_total", "Rows that compaction removed.", times.removed
+        "etcd_debugging_mvcc_db_compaction_keys_total",
+        "Rows that compaction removed.",
+        times.removed,
     )
-    yield gauge(f"{debugging}_db_compaction_last", "When the last compaction finished.", finished)
+    yield gauge(
+        "etcd_debugging_mvcc_db_compaction_last", "When the last compaction finished.", finished
+    )
     yield histogram(
-        f"{debugging}_db_compaction_pause_duration_milliseconds",
+        "etcd_debugging_mvcc_db_compaction_pause_duration_milliseconds",
         "How long one step of a compaction took.",
         times.steps,
     )
     yield histogram(
-        f"{debugging}_db_compaction_total_duration_milliseconds",
+        "etcd_debugging_mvcc_db_compaction_total_duration_milliseconds",
         "How long a compaction took.",
         times.runs,
     )
     yield histogram(
-        f"{debugging}_index_compaction_pause_duration_milliseconds",
+        "etcd_debugging_mvcc_index_compaction_pause_duration_milliseconds",
         "How long it took to find what to compact.",
         times.indexed,
     )
 
 
 def watchers(watches: WatchSet | None, store: Store) -> Iterator[Family]:
-    debugging = "etcd_debugging_mvcc"
     if watches is None:
         return
     pending = len(store.change_feed.events)
-    yield gauge(f"{debugging}_watch_stream_total", "Watch streams.", len(watches.streams))
-    yield gauge(f"{debugging}_watcher_total", "Watchers.", watches.watchers)
+    yield gauge("etcd_debugging_mvcc_watch_stream_total", "Watch streams.", len(watches.streams))
+    yield gauge("etcd_debugging_mvcc_watcher_total", "Watchers.", watches.watchers)
     yield gauge(
-        f"{debugging}_slow_watcher_total", "Watchers that are behind.", watches.slow_watchers
+        "etcd_debugging_mvcc_slow_watcher_total", "Watchers that are behind.", watches.slow_watchers
     )
-    yield counter(f"{debugging}_events_total", "Events sent to watchers.", watches.events_total)
-    yield gauge(f"{debugging}_pending_events_total", "Events yet to be sent.", pending)
+    yield counter(
+        "etcd_debugging_mvcc_events_total", "Events sent to watchers.", watches.events_total
+    )
+    yield gauge("etcd_debugging_mvcc_pending_events_total", "Events yet to be sent.", pending)
 
 
 def leases(table: LeaseTable, lessor: Lessor) -> Iterator[Family]:
-    debugging = "etcd_debugging"
     yield gauge("trioetcd_leases", "Leases that exist.", len(table))
-    yield counter(f"{debugging}_lease_granted_total", "Leases granted.", table.granted_total)
-    yield counter(f"{debugging}_lease_revoked_total", "Leases revoked.", table.revoked_total)
-    yield counter(f"{debugging}_lease_renewed_total", "Renewals.", lessor.renewed_total)
+    yield counter("etcd_debugging_lease_granted_total", "Leases granted.", table.granted_total)
+    yield counter("etcd_debugging_lease_revoked_total", "Leases revoked.", table.revoked_total)
+    yield counter("etcd_debugging_lease_renewed_total", "Renewals.", lessor.renewed_total)
     yield counter(
-        f"{debugging}_server_lease_expired_total", "Leases that expired.", lessor.expired_total
+        "etcd_debugging_server_lease_expired_total", "Leases that expired.", lessor.expired_total
     )
-    yield histogram(f"{debugging}_lease_ttl_total", "TTLs of leases granted, in seconds.").buckets(
-        doubling(1, len(table.ttl_counts) - 1), table.ttl_counts, table.ttl_total
-    )
+    yield histogram(
+        "etcd_debugging_lease_ttl_total", "TTLs of leases granted, in seconds."
+    ).buckets(doubling(1, len(table.ttl_counts) - 1), table.ttl_counts, table.ttl_total)

@@ -42,7 +42,7 @@ async def start_peer_ports(
 def peer_answers(parts: Components, services: Services) -> Answers:
     """The gRPC services and HTTP endpoints of the peer port."""
     make_handlers = partial(_make_etcd_handlers, parts, services)
-    pages = _LateEtcdHandlers(make_handlers, services.comparison.mark.refuses_snapshot)
+    pages = _LateEtcdHandlers(make_handlers, services.comparison.own_state.refuses_snapshot)
     timeouts = parts.links.timeouts
     return Answers(
         services.peer_registry,

@@ -34,7 +34,7 @@ from trioetcd.server.healing.standing import require_fit_to_vote
 from trioetcd.server.integrity.comparison import Comparison
 from trioetcd.server.integrity.corruption import CorruptionChecks
 from trioetcd.server.integrity.fingerprints import Fingerprints
-from trioetcd.server.integrity.outvoted import OutvotedHandover, OutvotedMark
+from trioetcd.server.integrity.outvoted import OutvotedHandover, OutvotedState
 from trioetcd.server.integrity.repair_source import RepairSource
 from trioetcd.server.node.components import Components
 from trioetcd.server.node.duties.cluster_version import VersionDuty, may_hold_3_4
@@ -149,7 +149,7 @@ class Services:
             parts.membership,
             parts.links,
             parts.arbiter,
-            BackendTarget(parts.rows, parts.disk_space, self.comparison.mark.refuses_snapshot),
+            BackendTarget(parts.rows, parts.disk_space, self.comparison.own_state.refuses_snapshot),
             parts.seams.backend_executor,
             parts.log,
             parts.links.traffic,
@@ -343,7 +343,7 @@ def _make_comparison(parts: Components) -> Comparison:
     fingerprints = Fingerprints(
         parts.state, parts.core, parts.mvcc, parts.backend, parts.gate, parts.clients.own
     )
-    mark = OutvotedMark(
+    own_state = OutvotedState(
         parts.gate,
         parts.client_refusal,
         parts.identity_file,
@@ -354,7 +354,7 @@ def _make_comparison(parts: Components) -> Comparison:
     )
     return Comparison(
         fingerprints,
-        mark,
+        own_state,
         parts.core,
         parts.membership,
         parts.links,

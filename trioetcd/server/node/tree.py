@@ -10,7 +10,7 @@
     │  ├─ snapshotter       Snapshotter          takes snapshots and shortens the log
     │  ├─ repair            Repair               recovers a damaged database
     │  ├─ healer            Healer               recovers an incomplete log
-    │  └─ outvoted          OutvotedMark         saves differing keys before they are replaced
+    │  └─ outvoted          OutvotedState        saves differing keys before they are replaced
     ├─ derived              one_for_one, 5 in 60 s: rebuilt from the store
     │  ├─ lessor            Lessor               lets leases expire
     │  ├─ watch-hub         WatchHub             sends events to watchers
@@ -197,7 +197,7 @@ def durable(parts: Components, services: Services) -> list[Child]:
         Child("snapshotter", snapshotter, inbox=parts.snapshotter.inbox),
         Child("repair", parts.repair.run),
         Child("healer", parts.healer.run),
-        Child("outvoted", services.comparison.mark.save_on_demand),
+        Child("outvoted", services.comparison.own_state.save_on_demand),
     ]
 
 
