@@ -143,6 +143,8 @@ class Registry:
         self._timeout = request_timeout
         self.token = token
         self._root = f"{PREFIX}/{token}".encode()
+        self._members_start = self._root + b"/members"
+        self._members_end = self._root + b"/membert"  # the first key after all with that prefix
         self._user, self._password = user, password
 
     async def size(self) -> int:
@@ -165,8 +167,7 @@ class Registry:
 
     async def members(self) -> tuple[list[tuple[str, str]], int]:
         """Id and entry of each member, in order of registration, and the store's revision."""
-        prefix = self._root + b"/members"
-        response = await self._range(prefix, prefix[:-1] + b"t")
+        response = await self._range(self._members_start, self._members_end)
         rows = sorted(response.kvs, key=lambda row: row.create_revision)
         texts = [(row.key.decode().strip(), row.value.decode().strip()) for row in rows]
         entries = [(key.rpartition("/")[2], entry) for key, entry in texts if "=" in entry]
@@ -179,9 +180,8 @@ class Registry:
 
     async def wait(self, revision: int) -> None:
         """Wait until a member registers after `revision`."""
-        prefix = self._root + b"/members"
         create = etcdserverpb.WatchCreateRequest(
-            key=prefix, range_end=prefix[:-1] + b"t", start_revision=revision + 1
+            key=self._members_start, range_end=self._members_end, start_revision=revision + 1
         )
         request = etcdserverpb.WatchRequest(create_request=create).SerializeToString()
         metadata = await self._credentials()

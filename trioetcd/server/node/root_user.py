@@ -92,7 +92,8 @@ class RootSetup:
         self._auth = state.auth
         self._password = settings.root_password
         self._has_refused = trio.Event()
-        # A member that is damaged or low on disk space opens its ports before it has published.
+        # A member that is damaged or low on disk space opens its ports before it has published.  So
+        # the gate stays closed until the setup is done, or `refuse_if_open` has decided.
         self._gate.awaits_auth = self._is_due() or bool(self._why_to_refuse())
 
     async def secure_new_cluster(self) -> None:
@@ -142,7 +143,10 @@ class RootSetup:
             log.warning(OTHER_PASSWORD, remedy="`trioetcd ctl user passwd root` changes it")
 
     def _is_due(self) -> bool:
-        """A member without a password only finishes a setup that another member has begun."""
+        """Whether the cluster is new, and this member has to continue its setup.
+
+        A member without a password only finishes a setup that another member has begun.
+        """
         has_served = self._state.membership.has_history
         is_new = not has_served and self._state.store.revision == FIRST_REVISION
         return is_new and self._is_unfinished() and bool(self._password or ROOT in self._auth.users)

@@ -1,5 +1,9 @@
 """The monitor: carries out the disk policy, and raises NOSPACE for the quota.
 
+The disk policy (`storage/disk_policy.py`) returns a `Decision`, from this member's free space and
+the reports of the others.  The monitor makes the member step aside or resume, raises or clears the
+alarm for the cluster's disks, and exchanges reports with the peers, as that decision says.
+
 At each check it also reads the wall clock, and saves the identity file if that is outdated.
 
 Inbox     65,536 calls (a request did not fit the quota), more are answered at once; one notice
@@ -65,7 +69,7 @@ class Monitor:
 
     def __init__(self) -> None:
         self.inbox = Inbox("monitor", calls=INBOX_CALLS)
-        self.steps_aside = 0  # how often this member has
+        self.steps_aside = 0  # how often this member has stepped aside
 
     def raise_no_space(self, reply: Reply[None]) -> None:
         """Returns at once; the reply comes when the alarm is raised, or could not be."""
@@ -140,7 +144,8 @@ class _Monitor:
         self._log = parts.log
         self._nursery = nursery
         self._running: set[Callable[[], Awaitable[None]]] = set()
-        self._told: SpaceLevel | None = None  # to the other members, in this check interval
+        # The level that the other members have been sent since the last check; None: send it again.
+        self._reported_level: SpaceLevel | None = None
         self.deadline = -math.inf
 
     def step(self, messages: list[SpaceExceeded | DecisionChanged]) -> Continuation | None:
@@ -150,16 +155,17 @@ class _Monitor:
         if (now := trio.current_time()) >= self.deadline:
             is_idle = space.policy.report.room == UNLIMITED and not decision.asks_peers
             self.deadline = now + (UNLIMITED_SECONDS if is_idle else CHECK_SECONDS)
-            self._told = None
+            self._reported_level = None
             parts.revision_times.read_clock()
             parts.backend.check_size()
             self._save_identity()
         self._update_aside(decision)
+        # The decision is to raise the alarm (True), to clear it (False), or to leave it (None).
         if decision.alarm is not None and not parts.membership.is_replica(parts.member_id):
             self._start(self._update_disk_alarm)
         if decision.asks_peers:
             self.deadline = min(self.deadline, now + CHECK_SECONDS)
-            if self._told != space.policy.report.level:
+            if self._reported_level != space.policy.report.level:
                 self._start(self._exchange_reports)
         if parts.snapshotter.can_free_log and not parts.log_writer.is_abandoned:
             self._start(self._free_log)
@@ -232,12 +238,12 @@ class _Monitor:
 
     async def _exchange_reports(self) -> None:
         policy, links = self._space.policy, self._parts.links
-        while self._told != policy.report.level:
-            self._told = policy.report.level
+        while self._reported_level != policy.report.level:
+            self._reported_level = policy.report.level
             request = _encode(self._parts.member_id, policy.report)
             with trio.move_on_after(CHECK_SECONDS):
                 await ask_all(links.peers_without_replicas, partial(self._exchange_with, request))
-            policy.asked(self._told)
+            policy.asked(self._reported_level)
             self._space.check()
 
     async def _exchange_with(self, request: bytes, peer: NodeID) -> None:

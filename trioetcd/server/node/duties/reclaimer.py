@@ -1,7 +1,9 @@
 """A leader's duty with `--auto-reclaim`: keeps old revisions from filling the quota.
 
 Each round asks all members for their sizes and takes one action, so a new leader continues where
-the last one stopped.  Members that run etcd do not report, and are not defragmented.
+the last one stopped.  Once a database is nearly full, the leader compacts as long as that helps,
+and then defragments one member after the other.  It disarms NOSPACE when no database is full.
+Nothing is done while a member runs etcd, or a CORRUPT alarm is active.
 The rules are those of `ctl reclaim` (`actors/backend/reclaim.py`).
 """
 
@@ -112,6 +114,15 @@ def _ends_fullness(database: DatabaseSize) -> bool:
     return is_full and database.in_use <= FULL_SHARE * database.quota
 
 
+class _Measurement(NamedTuple):
+    """The old revisions, and the state of the database in which they were measured."""
+
+    at: float
+    compacted: int
+    in_use: int
+    old: OldRevisions
+
+
 class _Step(Enum):
     """The outcome of trying one way to free space."""
 
@@ -153,18 +164,18 @@ class Reclaimer:
         self._links = links
         self._log = log
         self._failed_at: dict[NodeID, float] = {}  # of defragmentations
-        # The last measurement: when, at which compaction, and with how many bytes in use.
-        self._measured: tuple[float, int, int, OldRevisions] | None = None
+        self._measured: _Measurement | None = None  # the last one
         self._is_reclaiming = False  # from a nearly full database until nothing more helps
         self._lagging_rounds = 0
         self._obstacle = ""  # that was logged last
         self.actions = Counter(dict.fromkeys(ACTIONS, 0))
 
     async def run(self, term: int) -> None:
-        rows, seen, skipped = self._backend.backend, -1, 0
+        rows, skipped = self._backend.backend, 0
+        idle_at: int | None = None  # the applied index of the last round, if that left no work
         while True:
             await trio.sleep(ROUND_SECONDS)
-            if rows.applied_index == seen and skipped < IDLE_ROUNDS:
+            if rows.applied_index == idle_at and skipped < IDLE_ROUNDS:
                 skipped += 1
                 continue
             applied, skipped = rows.applied_index, 0
@@ -172,7 +183,7 @@ class Reclaimer:
                 await self._round()
             except (EtcdError, ActorStopped) as error:  # this member is damaged, or exiting
                 self._cannot(str(error))
-            seen = -1 if self._is_reclaiming else applied
+            idle_at = None if self._is_reclaiming else applied
 
     async def _round(self) -> None:
         """Take the next action.  Raises EtcdError."""
@@ -229,13 +240,12 @@ class Reclaimer:
     async def _measure(self, database: DatabaseSize) -> OldRevisions:
         """Measuring reads every row, so a result serves until the database has changed enough."""
         now, compacted = trio.current_time(), self._store.compact_revision
-        if self._measured is not None:
-            at, compacted_then, in_use, old = self._measured
-            is_alike = abs(database.in_use - in_use) < STEP_SHARE * database.quota
-            if is_alike and compacted == compacted_then and now - at < REMEASURE_SECONDS:
-                return old
+        if (last := self._measured) is not None:
+            is_alike = abs(database.in_use - last.in_use) < STEP_SHARE * database.quota
+            if is_alike and compacted == last.compacted and now - last.at < REMEASURE_SECONDS:
+                return last.old
         old = await self._old_revisions.measure()
-        self._measured = trio.current_time(), compacted, database.in_use, old
+        self._measured = _Measurement(trio.current_time(), compacted, database.in_use, old)
         return old
 
     async def _defragment(self, states: Mapping[NodeID, MemberState]) -> _Step:
