@@ -42,6 +42,7 @@ IMAGE_USER = 10001  # the id of the user etcd and of its group, as in the Contai
 FIRST_UNPRIVILEGED_PORT = 1024
 FATAL, NOT_FOUND = 1, 127  # exit statuses, as of `serve` and of a shell
 IMAGE_DATA_DIR = "data"  # in the working directory, like etcd's NAME.etcd
+BITNAMI_VOLUME = Path("/bitnami/etcd")  # Bitnami's image keeps its data in the folder `data` there
 CLIENT_URLS = {
     "ETCD_LISTEN_CLIENT_URLS": "http://0.0.0.0:2379",
     "ETCD_ADVERTISE_CLIENT_URLS": "http://localhost:2379",
@@ -98,23 +99,42 @@ def with_data_dir(
     The default depends on the arguments, which may have changed since the data were written.
 
     Raises:
-        ConfigError: both have data, or neither but a third, or the member cannot be told which.
+        ConfigError: both have data, or neither but a third, or the member cannot be told which, or
+            the data belong in a volume for Bitnami's image.
     """
     ours, etcds = (Path(path or "").absolute() for path in (IMAGE_DATA_DIR, config.node.data_dir))
     remedy = "name the right one with --data-dir, ETCD_DATA_DIR, or data-dir in the config file"
     if has_data(ours) and has_data(etcds):
         raise ConfigError(f"both directories {ours} and {etcds} have a member's data: {remedy}")
-    if has_data(etcds) or not (has_defaults or os.path.lexists(ours / "member")):
+    if has_data(etcds):
         return config
-    if not has_data(ours):  # an earlier container may have had a --name
-        named = next(filter(has_data, ours.parent.glob("*.etcd")), None)
-        if named:
+    uses_ours = has_defaults or os.path.lexists(ours / "member")
+    if not has_data(ours):
+        # An earlier container may have had a --name.
+        if uses_ours and (named := next(filter(has_data, ours.parent.glob("*.etcd")), None)):
             raise ConfigError(f"the data are in the directory {named}, and not in {ours}: {remedy}")
+        refuse_bitnamis_volume()
+    if not uses_ours:
+        return config
     os.environ["ETCD_DATA_DIR"] = str(ours)
     changed = member_config(command)
     if changed is None or not changed.names_data_dir:  # a configuration file overrides variables
         raise ConfigError(f"the data are in the directory {ours}, and not in {etcds}: {remedy}")
     return changed
+
+
+def refuse_bitnamis_volume() -> None:
+    """Raise ConfigError if there is a volume for Bitnami's image, which new data would miss.
+
+    Data in the container's own directory would be lost when the container is created again.
+    """
+    # This image has neither directory, so an empty one shows a volume too.
+    if os.path.isdir(BITNAMI_VOLUME) or os.path.ismount(BITNAMI_VOLUME.parent):
+        raise ConfigError(
+            f"{BITNAMI_VOLUME} belongs to a volume, but the member would begin without data "
+            f"outside it: set ETCD_DATA_DIR={BITNAMI_VOLUME}/data, or data-dir in the config file "
+            "if there is one; to keep the data elsewhere, name that directory instead"
+        )
 
 
 def has_data(data_dir: Path) -> bool:

@@ -81,10 +81,15 @@ class Client:
         return {one["name"]: one["ID"] for one in members if not one.get("isLearner")}
 
 
-def test_the_image_runs_a_secured_member_as_an_ordinary_user(image, runtime, tmp_path):
+def test_the_image_runs_a_secured_member_as_an_ordinary_user(image, runtime, tmp_path, request):
+    # The stand-in creates the mount point in the image, where later containers would find it.
+    request.addfinalizer(lambda: shutil.rmtree(image.files / "bitnami"))
     (tmp_path / "volume").mkdir()
-    variables = {"ETCD_ROOT_PASSWORD": "s3cret", "ETCD_DATA_DIR": "/bitnami/etcd/trioetcd"}
+    variables = {"ETCD_ROOT_PASSWORD": "s3cret"}
     mounts = [(tmp_path / "volume", "/bitnami/etcd", False)]
+    with pytest.raises(Failed, match="set ETCD_DATA_DIR=/bitnami/etcd/data"):
+        run(*runtime.command_line(Container("etcd", image.config["Entrypoint"], variables, mounts)))
+    variables["ETCD_DATA_DIR"] = "/bitnami/etcd/data"
     runtime.start(Container("etcd", image.config["Entrypoint"], variables, mounts))
     runtime.until("a healthy member", lambda: runtime.get("http://etcd:2379/health"))
     put = ["etcdctl", "--command-timeout=60s", "put", "a", "1"]

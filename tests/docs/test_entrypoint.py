@@ -120,6 +120,71 @@ def test_no_member_starts_in_a_directory_that_may_be_the_wrong_one(home, full, a
     assert start(home, *arguments, remedy)["uid"] == str(USER)
 
 
+# Runs a command in a copy of the root directory, which has the directory $1 mounted at $2.
+WITH_VOLUME = """
+mount -t tmpfs -o mode=755 root "$0"
+for path in /*; do
+    if [ -d "$path" ]; then mkdir "$0$path"; mount --rbind "$path" "$0$path"; fi
+done
+mkdir -p "$0$2"; mount --bind "$1" "$0$2"
+shift 2; exec unshare --root="$0" --wd="$PWD" "$@"
+"""
+
+
+def with_volume(home: Path, point: str) -> list[str]:
+    """A wrapper for `start`, which shows the directory `volume` at `point`."""
+    root, volume = home / "root", home / "volume"
+    for directory in (root, volume):
+        directory.mkdir(exist_ok=True)
+    script = "sh", "-ec", WITH_VOLUME, str(root), str(volume), point
+    return [require_program("unshare"), "--mount", *script]
+
+
+@pytest.mark.parametrize(
+    ("point", "inside"),
+    [("/bitnami/etcd", "data"), ("/bitnami", "etcd/data"), ("/bitnami/etcd/data", "")],
+)
+@pytest.mark.parametrize("arguments", [[], ["etcd", "--name=a"]])
+def test_a_volume_for_bitnamis_image_is_not_ignored(home, point, inside, arguments):
+    wrapper = with_volume(home, point)
+    with pytest.raises(AssertionError, match="set ETCD_DATA_DIR=/bitnami/etcd/data"):
+        start(home, *arguments, wrapper=wrapper)
+    assert sorted(path.name for path in home.iterdir()) == ["etcd", "root", "volume"]
+    started = start(home, *arguments, wrapper=wrapper, ETCD_DATA_DIR="/bitnami/etcd/data")
+    assert (started["log"], started["uid"]) == ("", str(USER))
+    assert (home / "volume" / inside).stat().st_uid == USER
+
+
+def test_a_configuration_file_has_to_name_the_directory_in_bitnamis_volume_itself(home):
+    wrapper, file = with_volume(home, "/bitnami/etcd"), home / "etcd.yaml"
+    with_data(home)  # directories without files are no data
+    file.write_text("name: a")
+    with pytest.raises(AssertionError, match="data-dir in the config file"):
+        start(home, "--config-file=etcd.yaml", wrapper=wrapper, ETCD_DATA_DIR="/bitnami/etcd/data")
+    file.write_text("data-dir: /bitnami/etcd/data")
+    start(home, "--config-file=etcd.yaml", wrapper=wrapper)
+    assert (home / "volume/data").stat().st_uid == USER
+
+
+@pytest.mark.parametrize(
+    ("point", "full", "arguments"),
+    [
+        ("/bitnami/etcd", ["data"], []),
+        ("/bitnami/etcd", ["default.etcd"], []),
+        ("/bitnami/etcd", ["a.etcd"], ["--name=a"]),
+        ("/bitnami/etcd", [], ["--data-dir=data"]),
+        ("/bitnami/etcd", [], ["--version"]),
+        ("/bitnami/etcd", [], ["sh", "-c", "true"]),
+        ("/bitnami/certs", [], []),
+    ],
+)
+def test_bitnamis_volume_stops_only_a_member_without_data_and_directory(
+    home, point, full, arguments
+):
+    with_data(home, *full)
+    assert start(home, *arguments, wrapper=with_volume(home, point))["log"] == ""
+
+
 @pytest.mark.parametrize("command", [[], ["etcd"], ["./etcd"]])
 def test_flags_go_to_the_member_unchanged(home, command):
     assert start(home, *command, "--name=a") == {"log": "", "uid": str(USER), "flags": "--name=a"}
