@@ -25,6 +25,8 @@ x-settings: &settings
   ETCD_FOUNDERS: etcd1=http://etcd1:2380,etcd2=http://etcd2:2380,etcd3=http://etcd3:2380
   ETCD_DATA_DIR: /var/lib/etcd/data
   ETCD_LISTEN_PEER_URLS: http://0.0.0.0:2380
+  # Port 2380 is not published.  Any container in this file's network could get all keys there.
+  TRIOETCD_PRIVATE_PEER_NETWORK: "true"
   ETCD_LISTEN_CLIENT_URLS: http://0.0.0.0:2379
   ETCD_AUTO_COMPACTION_RETENTION: 24h
   ETCD_AUTO_RECLAIM: "true"

@@ -330,6 +330,7 @@ def member_settings(size: int, shared: NodeSettings | None) -> list[NodeSettings
             peer_urls=peers[name],
             client_urls=(_client_url(name),),
             initial_cluster=peers,
+            private_peer_network=True,  # it exists only in memory
         )
         for name in names
     ]

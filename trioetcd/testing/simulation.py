@@ -215,6 +215,7 @@ def settings_of(names: Sequence[str]) -> list[NodeSettings]:
             peer_urls=cluster[name],
             client_urls=(f"http://{name}:2379",),
             initial_cluster=cluster,
+            private_peer_network=True,  # it exists only in memory
         )
         for name in names
     ]

@@ -114,6 +114,14 @@ class Peer:
     record: PeerRecord = field(default=PeerRecord(), compare=False, repr=False)
 
 
+def is_local(address: Address) -> bool:
+    """Whether only this machine can reach an address.  A host name may resolve to any other."""
+    try:
+        return ipaddress.ip_address(address.host.partition("%")[0]).is_loopback
+    except ValueError:
+        return bool(address.path) or address.host.lower() == "localhost"
+
+
 def host_of(address: str) -> str:
     """A peer's address without its port."""
     return address.rpartition(":")[0] or address

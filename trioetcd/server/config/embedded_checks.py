@@ -1,7 +1,7 @@
 """Warns an embedded member about values that `serve` refuses, but with which a member can run.
 
 Programs may rely on such values, so `NodeSettings` accepts them.  It refuses only what cannot work.
-Whether client certificates can be checked depends on `tls` too, so that is refused here.
+Whether a port keeps strangers out also depends on its TLS, so that is refused here.
 """
 
 from collections.abc import Iterator
@@ -11,6 +11,8 @@ from itertools import chain
 from trioetcd.actors.cluster.urls import check_urls
 from trioetcd.server.config.flag import parse_release
 from trioetcd.server.config.node_settings import TOLERATED_COUNTS, NodeSettings
+from trioetcd.server.config.peer_access import danger_at
+from trioetcd.server.config.server_settings import open_urls
 from trioetcd.server.errors import StartError
 from trioetcd.wire.errors import BadURL
 from trioetcd.wire.go import BadValue
@@ -36,6 +38,21 @@ def check_client_certificates(settings: NodeSettings, tls: TLSSettings | None) -
         raise StartError(
             "`client_cert_auth` would keep no client out: use an https URL, and pass `tls` "
             "with a `trusted_ca_file`"
+        )
+
+
+def check_peer_port(settings: NodeSettings, tls: TLSSettings | None) -> None:
+    """Raise StartError if a stranger could get around the root password."""
+    if not (settings.root_password and settings._has_peers) or settings.private_peer_network:
+        return
+    try:
+        exposed = open_urls(settings.peer_urls, tls)
+    except BadURL as error:
+        raise StartError(str(error)) from error
+    if exposed:
+        raise StartError(
+            f"{danger_at(exposed)}: use https peer URLs with `peer_certs_dir`; or use a loopback "
+            "address; or, if only members can reach that port, set `private_peer_network=True`"
         )
 
 

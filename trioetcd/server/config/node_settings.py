@@ -150,6 +150,10 @@ class NodeSettings:
     # Enables mutual TLS between members.  The directory must have the files `ca.pem`, `NAME.pem`
     # and `NAME-key.pem`, which `trioetcd util certs` creates.
     peer_certs_dir: _OptionalPath = _OptionalPath()
+    # Declares that only members can reach `peer_urls`.  A member with a `root_password` needs this,
+    # unless it has `peer_certs_dir` or loopback addresses.  It also lets a process with `founders`
+    # join without a login.
+    private_peer_network: bool = False
 
     # etcd's list of initial members, as an alternative to `founders`.  If it is empty, the member
     # starts alone.  A member that has data ignores it.
@@ -190,7 +194,8 @@ class NodeSettings:
             "replica", False, "With --join: serve clients as a read replica, without a vote."
         )
     )
-    # The user for `join` if authentication is enabled.  It needs the role `root`.
+    # The user for a join, by `join` or `founders`, if authentication is enabled.  It needs the role
+    # `root`.
     join_user: str = ""
     join_password: str = field(default="", repr=False)  # The password of `join_user`.
     # The trusted CA and the client certificate for `https` URLs in `join`.
@@ -392,6 +397,7 @@ class NodeSettings:
         _check_numbers(self)
         for name in ("name", "cluster_token", "release", "root_password"):
             _check_type(name, getattr(self, name), str)
+        _check_type("private_peer_network", self.private_peer_network, bool)  # "false" is true
         _check_type("retention", self.retention, Retention)
         _check_numbers(self.retention)
         _check_type("compaction", self.compaction, CompactionSettings)

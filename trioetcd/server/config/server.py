@@ -26,6 +26,7 @@ from trioetcd.server.config.node_settings import (
     certs_in,
     require_tls_urls,
 )
+from trioetcd.server.config.peer_access import check_peer_port, is_declared_private
 from trioetcd.server.config.root_password import FILE_FLAG, find_root_password, requires_auth
 from trioetcd.server.config.server_settings import (
     AuthSettings,
@@ -98,9 +99,14 @@ def load(
     checks.check_v2_deprecation(given, command_line)
     given.remarks += checks.deprecation_remarks(given) + checks.without_effect(given)
     config = build(given, find_root_password(given, environment, read_contents))
-    if requires_auth(config.listen, environment):
-        return replace(config, node=replace(config.node, requires_auth=True))
-    return config
+    node = replace(
+        config.node,
+        requires_auth=requires_auth(config.listen, environment),
+        private_peer_network=is_declared_private(environment),
+    )
+    if node.root_password and not node.private_peer_network:
+        check_peer_port(config.listen.peer_urls, config.listen.peer_tls)
+    return replace(config, node=node)
 
 
 def _is_on(name: str, text: str) -> bool:

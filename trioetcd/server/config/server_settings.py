@@ -1,13 +1,13 @@
 """The settings that `serve` has in addition to those of its member.  Times are in seconds."""
 
+from collections.abc import Iterable
 from dataclasses import dataclass
-from ipaddress import ip_address
 
 from trioetcd.actors.cluster.urls import DEFAULT_PEER_URL
 from trioetcd.server.config import flag
 from trioetcd.server.config.flag import Flag, set_by
 from trioetcd.wire.http2.limits import KeepAlive, Limits
-from trioetcd.wire.net.network import Address, parse_url
+from trioetcd.wire.net.network import is_local, parse_url
 from trioetcd.wire.tls.settings import TLSSettings
 
 
@@ -44,15 +44,16 @@ class ListenSettings:
     @property
     def is_open_to_network(self) -> bool:
         """Whether a client on another machine can connect without a certificate."""
-        addresses = map(parse_url, (*self.client_urls, *self.client_http_urls))
-        is_guarded = self.client_tls._requires_client_certificate
-        return not all(_is_local(one) or (one.secure and is_guarded) for one in addresses)
+        return bool(open_urls((*self.client_urls, *self.client_http_urls), self.client_tls))
 
 
-def _is_local(address: Address) -> bool:
-    """A listener has a path, an IP address or the name localhost."""
-    host = address.host.partition("%")[0]
-    return bool(address.path) or host == "localhost" or ip_address(host).is_loopback
+def open_urls(urls: Iterable[str], tls: TLSSettings | None) -> list[str]:
+    """The listen URLs at which another machine needs no certificate.  Raises BadURL."""
+    is_guarded = tls is not None and tls._requires_client_certificate
+    addresses = {url: parse_url(url) for url in urls}
+    return [
+        url for url, at in addresses.items() if not (is_local(at) or (at.secure and is_guarded))
+    ]
 
 
 @dataclass(frozen=True, kw_only=True)

@@ -1,6 +1,6 @@
 """Reads flags from the command line and from ETCD_* variables; `file.py` reads a file.
 
-A configuration file, when named, is the only source of everything but the root password.  Without
+A configuration file, when named, is the only source of every flag but the root password's.  Without
 one, a setting may be given as a flag or as a variable, not both.
 Source: Go's package flag; etcd server/etcdmain/config.go, pkg/flags.
 """

@@ -20,7 +20,11 @@ import trio
 from google.protobuf.message import DecodeError
 
 from trioetcd.actors.auth.tokens import BadTokenOptions
-from trioetcd.server.config.embedded_checks import check_client_certificates, log_doubtful_settings
+from trioetcd.server.config.embedded_checks import (
+    check_client_certificates,
+    check_peer_port,
+    log_doubtful_settings,
+)
 from trioetcd.server.config.node_settings import NodeSettings
 from trioetcd.server.errors import StartError, as_start_error
 from trioetcd.server.healing.obstacles import StartAgain
@@ -87,6 +91,7 @@ async def open_running_node(
         client_urls = tuple(url for place in places for url in place.urls)
         settings = _with_defaults(settings, client_urls)
         between, engine = given.peer_tls or peer_tls_of(settings, log), given.engine
+        check_peer_port(settings, between.server and between.server.settings)
         databases = real_databases(settings, log) if engine is None else Databases(lambda _: engine)
         async with (
             real_seams(settings, network, between.client, given) as seams,
