@@ -103,6 +103,8 @@ async def test_the_peer_port_removes_no_voter_and_serves_no_keys(autojump_clock)
 @pytest.mark.slow
 async def test_processes_join_while_users_are_on(autojump_clock):
     async with application("a", started="") as app:
+        founders = app.settings("a")
+        app.settings = lambda _: {**founders, "join_password": "secret"}
         app.user = {"user": "root", "password": "secret"}
         await app.serve("a")
         async with app.nodes["a"].client() as client:

@@ -344,7 +344,15 @@ def _admit_members(parts: Components, services: Services) -> None:
     def size_in_use() -> int:
         return parts.rows.engine.size_in_use()
 
-    joining = JoiningService(services.cluster, parts.membership, parts.reads, size_in_use)
+    joining = JoiningService(
+        services.cluster,
+        parts.membership,
+        parts.reads,
+        size_in_use,
+        parts.permissions,
+        services.auth.authenticate,
+        is_private=parts.settings.private_peer_network,
+    )
     joining.register(services.peer_registry)
 
 

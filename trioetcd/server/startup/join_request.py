@@ -7,10 +7,11 @@ The only change of the voters is the removal of one that is down.  `entering.py`
 
 from collections.abc import AsyncIterator, Callable, Sequence
 from contextlib import AsyncExitStack, asynccontextmanager
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 
 import trio
 
+from trioetcd.actors.auth.store import ROOT
 from trioetcd.actors.cluster.change_checks import HEALTH_INTERVAL, NAME_TAKEN, REPLICAS_NEED
 from trioetcd.actors.cluster.join_checks import (
     JoinRefused,
@@ -25,6 +26,7 @@ from trioetcd.client.opening import open_client
 from trioetcd.client.seams import ClientSeams
 from trioetcd.client.transport.endpoints import Retry
 from trioetcd.server.config.node_settings import NodeSettings
+from trioetcd.server.config.peer_access import PRIVATE_NETWORK
 from trioetcd.server.errors import StartError, as_start_error
 from trioetcd.server.healing.identity import Identity
 from trioetcd.server.node.seams import Seams
@@ -106,6 +108,13 @@ def _at_peer_urls(settings: NodeSettings, seams: Seams, survey: Survey) -> _Acce
     return _Access(tuple(urls) or settings.peer_urls, tls)
 
 
+def _with_login(access: _Access, settings: NodeSettings) -> _Access:
+    """Add the login for a peer port, if there is one; by default that of root."""
+    user = settings.join_user or ROOT
+    password = settings.join_password or (settings.root_password if user == ROOT else "")
+    return replace(access, user=user, password=password) if password else access
+
+
 async def ask_at_join(settings: NodeSettings, seams: Seams) -> Response:
     """Ask for the member list at the client URLs of `--join`."""
     try:
@@ -132,6 +141,13 @@ def _describe(error: EtcdError) -> str:
 
 def _lasting_refusal(error: EtcdError, settings: NodeSettings) -> str:
     """The message for an error that another attempt would get, too; empty for other errors."""
+    if isinstance(error, _NOT_ROOT) and not settings.join:
+        return (
+            f"joining needs a peer certificate or a user with the role root ({error}): give this "
+            "member the current root password, or --join-user and ETCD_JOIN_PASSWORD; or, if only "
+            f"members can reach the peer ports, restart the members with {PRIVATE_NETWORK}=true, "
+            "or with `private_peer_network=True` if they are embedded"
+        )
     if isinstance(error, _NOT_ROOT):
         return (
             f"joining needs a user with the role root ({error}): give --join-user and "
@@ -178,12 +194,11 @@ class JoinRequest:
         Raises:
             StartError: the cluster refuses, or an obstacle to `--join` has lasted too long.
         """
-        settings, seams = self._settings, self._seams
-        by_client_urls = _at_client_urls(settings)
-        self._access = by_client_urls if settings.join else _at_peer_urls(settings, seams, survey)
+        settings = self._settings
         try:
-            async with self._access.open_client(seams) as self._client:
-                return await self._add_self()
+            if settings.join:
+                return await self._add_through(_at_client_urls(settings))
+            return await self._add_through_peers(_at_peer_urls(settings, self._seams, survey))
         except JoinRefused as refusal:
             raise StartError(str(refusal)) from refusal
         except EtcdError as error:
@@ -216,6 +231,26 @@ class JoinRequest:
             self._logged = say, str(obstacle)
             say("waiting to join the cluster", reason=str(obstacle))
         await trio.sleep(RETRY_SECONDS)
+
+    async def _add_through(self, access: _Access) -> Identity:
+        self._access = access
+        async with access.open_client(self._seams) as self._client:
+            return await self._add_self()
+
+    async def _add_through_peers(self, access: _Access) -> Identity:
+        """Log in only on demand.  With a certificate, an outdated password must not matter."""
+        try:
+            return await self._add_through(access)
+        except _NOT_ROOT:
+            if (with_login := _with_login(access, self._settings)) == access:
+                raise
+        try:
+            return await self._add_through(with_login)
+        except EtcdError as error:
+            if error.status is not Status.UNIMPLEMENTED:
+                raise
+            why = "a member of an older release takes no login at its peer port"
+            raise _Obstacle(why, self._timeouts.join_progress) from error
 
     async def _add_self(self) -> Identity:
         view = await _list_members(self._client, linearizable=True)

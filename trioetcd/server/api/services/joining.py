@@ -1,20 +1,24 @@
 """The calls of a join, on the peer port of members that have `founders`.
 
 A process that joins such a cluster knows peer URLs only, and its members may have no client port.
-Like raft's messages, the calls need no user: the peer port trusts whatever reaches it.  They add
-only learners, and remove only what an unfinished join has left.
+The calls add only learners, and remove only what an unfinished join has left.  With authentication
+enabled, they need a peer certificate or a user with the role root, unless the network is private.
+The member list needs neither, because the peer port shows it anyway.
 """
 
-from collections.abc import Callable
+from collections.abc import Awaitable, Callable
 from functools import partial
 
 from trioetcd.actors.cluster.membership import Membership
+from trioetcd.server.api.pipeline.permissions import Permissions
 from trioetcd.server.api.pipeline.reads import Reads
 from trioetcd.server.api.pipeline.request_parser import parse
 from trioetcd.server.api.services.cluster.service import ClusterService
 from trioetcd.wire.errors import PermissionDenied
 from trioetcd.wire.grpc.server.service import Registry, UnaryCall
 from trioetcd.wire.pb import etcdserverpb
+
+type Handler = Callable[[UnaryCall], Awaitable[bytes]]
 
 
 class JoiningService:
@@ -24,19 +28,36 @@ class JoiningService:
         membership: Membership,
         reads: Reads,
         size_in_use: Callable[[], int],
+        permissions: Permissions,
+        authenticate: Handler,
+        *,
+        is_private: bool,
     ) -> None:
         self._cluster = cluster
         self._membership = membership
         self._reads = reads
         self._size_in_use = size_in_use
+        self._permissions = permissions
+        self._authenticate = authenticate
+        self._is_private = is_private
 
     def register(self, registry: Registry) -> None:
-        add = partial(self._cluster.member_add, auto_promote=True)
-        registry.unary("/learnerpb.Learners/Add", add)
-        registry.unary("/learnerpb.Learners/AddReplica", self._cluster.add_replica)
+        changes: dict[str, Handler] = {
+            "/learnerpb.Learners/Add": partial(self._cluster.member_add, auto_promote=True),
+            "/learnerpb.Learners/AddReplica": self._cluster.add_replica,
+            "/etcdserverpb.Cluster/MemberRemove": self._remove,
+        }
+        for path, handler in changes.items():
+            registry.unary(path, partial(self._if_permitted, handler))
+        registry.unary("/etcdserverpb.Auth/Authenticate", self._authenticate)
         registry.unary("/etcdserverpb.Cluster/MemberList", self._list)
-        registry.unary("/etcdserverpb.Cluster/MemberRemove", self._remove)
         registry.unary("/etcdserverpb.Maintenance/Status", self._status)
+
+    async def _if_permitted(self, change: Handler, call: UnaryCall) -> bytes:
+        if not (self._is_private or call.context.peer.certificates):
+            await self._reads.current()  # a member that is behind may not know of `auth enable`
+            await self._permissions.require_root(call.context)
+        return await change(call)
 
     async def _status(self, call: UnaryCall) -> bytes:
         """Only the database's size, for which the new member needs disk space."""
