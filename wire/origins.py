@@ -5,12 +5,12 @@ another site: to every POST, WebSocket and cross-origin read.  No page can remov
 
 Some WebSocket libraries send an origin that equals `Host`.  So does a page whose site has pointed
 its own name at this machine (DNS rebinding), and only the other fields tell the two apart.  A GET
-of such a page has no origin at all, so the endpoints that tell something about keys serve no
-browser.
+of such a page has no origin at all, so the peer port and the endpoints that tell something about
+keys serve no browser.
 Source: Fetch standard, "Origin header"; RFC 6454; RFC 6455 §10.2; CVE-2018-5702.
 """
 
-from collections.abc import Iterable, Sequence
+from collections.abc import Callable, Iterable, Sequence
 
 from trioetcd.wire.http import HTTPHandler, HTTPRequest, HTTPResponse, plain_text
 
@@ -18,6 +18,7 @@ ANY = "*"
 FORBIDDEN = 403
 REFUSED = "requests from web pages are refused; --cors lists the origins that are allowed"
 ONLY_FOR_COMMANDS = "this endpoint tells about keys, and is only for trioetcd's commands"
+ONLY_FOR_MEMBERS = "this is the peer port, which serves no browser"
 KEY_LIST = "/debug/usage"
 KEY_PAGES = frozenset({KEY_LIST, "/debug/changes", "/debug/compacted"})
 
@@ -52,13 +53,23 @@ class Origins:
             return plain_text(FORBIDDEN, ONLY_FOR_COMMANDS)
         return None
 
-    def guarding(self, handler: HTTPHandler) -> HTTPHandler:
-        """Wrap a handler, so that it sees no request that is refused."""
 
-        async def handle(request: HTTPRequest) -> HTTPResponse:
-            return self.refusal(request) or await handler(request)
+def refusal_at_peer_port(request: HTTPRequest) -> HTTPResponse | None:
+    """Like `Origins.refusal`.  A GET with a member's header fields would receive Raft's log."""
+    if _is_browser(request.headers) or request.header(b"origin"):
+        return plain_text(FORBIDDEN, ONLY_FOR_MEMBERS)
+    return None
 
-        return handle
+
+def guarded(
+    handler: HTTPHandler, refusal: Callable[[HTTPRequest], HTTPResponse | None]
+) -> HTTPHandler:
+    """Wrap a handler, so that it sees no request that is refused."""
+
+    async def handle(request: HTTPRequest) -> HTTPResponse:
+        return refusal(request) or await handler(request)
+
+    return handle
 
 
 def _canonical(origin: str) -> str:

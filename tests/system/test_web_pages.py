@@ -133,6 +133,16 @@ def test_the_metrics_port_and_the_peer_port_refuse_an_origin(member: Server, met
     assert status(peer_port, "POST", "/raft/snapshot", Origin="https://page.example") == 403
 
 
+@pytest.mark.parametrize("field", [{"User-Agent": "Mozilla/5.0"}, {"Accept-Language": "en"}])
+def test_the_peer_port_refuses_a_browser_that_sends_no_origin(member: Server, field):
+    """After DNS rebinding, a page's GET has no origin, and may have the fields of a member."""
+    peer_port = urlsplit(member.peer_url).port
+    for path in ("/members", "/version", "/raft/probing", "/raft/stream/message/1"):
+        assert status(peer_port, "GET", path, **field) == 403
+    assert status(peer_port, "POST", "/raft/snapshot", **field) == 403
+    assert status(peer_port, "GET", "/members", **{"User-Agent": "Go-http-client/1.1"}) == 200
+
+
 @pytest.mark.parametrize(
     ("flags", "expected"), [((), 403), (("--cors=https://page.example",), 200)]
 )

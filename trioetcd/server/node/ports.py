@@ -26,6 +26,7 @@ from trioetcd.wire.http import (
 )
 from trioetcd.wire.http2.limits import KeepAlive, Limits
 from trioetcd.wire.net.network import Network, Peer
+from trioetcd.wire.origins import guarded, refusal_at_peer_port
 from trioetcd.wire.port.lifecycle import ConnectionLifecycle
 from trioetcd.wire.port.listener import DRAIN_SECONDS, OPENING_SECONDS, Port, Protocols, ServeStream
 from trioetcd.wire.support.invariant import invariant
@@ -255,9 +256,10 @@ class _Connections:
 
 def protocols_of(answers: Answers, log: Log, tls: ServerTLS | None = None) -> Protocols:
     """gRPC over HTTP/2, and HTTP endpoints over HTTP/1.1 and HTTP/2."""
+    refusal = refusal_at_peer_port if answers.whose == "peer" else answers.registry.origins.refusal
     connections = _Connections(
         answers,
-        dated(answers.registry.origins.guarding(answers.web), answers.unix_seconds),
+        dated(guarded(answers.web, refusal), answers.unix_seconds),
         dated_refusal(answers.refuse_body, answers.unix_seconds),
         PrefaceCache(answers.limits),
         log,

@@ -12,7 +12,7 @@ import trio
 from trioetcd.wire.http import HTTPHandler, HTTPRequest, HTTPResponse
 from trioetcd.wire.net.network import Peer
 from trioetcd.wire.net.streams import end_and_drain
-from trioetcd.wire.origins import Origins
+from trioetcd.wire.origins import refusal_at_peer_port
 
 _LINE = b"POST /raft/snapshot "
 _READ_BYTES = 256 * 1024
@@ -72,7 +72,7 @@ async def serve_upload(
         if not isinstance(head, h11.Request):
             return
         request = HTTPRequest("POST", head.target.decode(), tuple(head.headers), peer=peer)
-        response = Origins().refusal(request) or await upload(request, body())
+        response = refusal_at_peer_port(request) or await upload(request, body())
         headers = [*response.headers, (b"connection", b"close")]
         if response.status != 204:
             headers.append((b"content-length", b"%d" % len(response.body)))
