@@ -8,6 +8,7 @@ Source: Go crypto/x509 (Certificate.Verify, CheckSignatureFrom); RFC 5280 §6.1.
 
 import datetime
 from collections.abc import Iterable, Iterator, Sequence
+from contextlib import suppress
 from enum import Enum
 from typing import NamedTuple
 
@@ -80,6 +81,14 @@ class Roots:
 
     def all(self) -> list[Certificate]:
         return [one for certificates in self._by_subject.values() for one in certificates]
+
+    def covers(self, ca: Certificate) -> bool:
+        """Whether a CA is among these, in any renewal, or was signed by one of them."""
+        if any(one.key_info == ca.key_info for one in self.named(ca.subject)):
+            return True
+        with suppress(Malformed):
+            return any(map(ca.is_signed_by, self.named(ca.issuer)))
+        return False
 
     def one_per_name(self) -> list[Certificate]:
         return [certificates[0] for certificates in self._by_subject.values()]

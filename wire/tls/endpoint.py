@@ -135,6 +135,13 @@ class Endpoint:
             issuers = [ca for one in chain for ca in roots.named(one.issuer)]
             yield self._roots.names[0], max(ca.not_after for ca in issuers or roots.all())
 
+    def trusts_ca_of(self, other: Endpoint) -> bool:
+        """Reload what has changed, and return whether both ends accept the certificates of a CA."""
+        if self._roots is None or other._roots is None:
+            return False
+        ours, theirs = self._roots.refresh(), other._roots.refresh()
+        return any(map(ours.covers, theirs.all()))
+
     # -- For the list of a server's clients
 
     def own_names(self) -> object:

@@ -83,6 +83,12 @@ class ServerTLS:
         """See `Endpoint.expiries`."""
         return self._endpoint.expiries()
 
+    def accepts_clients_of(self, other: ServerTLS) -> bool:
+        """Whether this port trusts a CA of the other port, and asks for nothing more."""
+        own = self.settings
+        is_restricted = own.allowed_cn or own.allowed_hostname or own.requires_host
+        return not is_restricted and self._endpoint.trusts_ca_of(other._endpoint)
+
     async def check(self, engine: TLSEngine, address: str) -> OwnerNames:
         """Return the client's names after the handshake; `address` is its `HOST:PORT`.
 

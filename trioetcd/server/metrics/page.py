@@ -2,6 +2,7 @@
 
 import zlib
 from collections.abc import Callable, Iterator
+from typing import Protocol
 
 import trio
 
@@ -14,20 +15,25 @@ type Sources = Callable[[], Iterator[Iterator[Family]]]
 """Yields the metrics of a member's parts, in groups that are each collected in one step."""
 
 
+class Ports(Protocol):
+    """What a member knows about the protection of its ports; see `Transport`."""
+
+    is_peer_port_open: bool
+
+    def accepts_clients_as_peers(self) -> bool: ...
+
+    def reload_failures(self) -> set[str]: ...
+
+    def expiries(self) -> dict[str, float]: ...
+
+
 class MetricsPage:
     """The endpoint of one member; members in one process share nothing."""
 
-    def __init__(
-        self,
-        sources: Sources,
-        roster: Roster,
-        reload_failures: Callable[[], set[str]],
-        expiries: Callable[[], dict[str, float]],
-    ) -> None:
+    def __init__(self, sources: Sources, roster: Roster, ports: Ports) -> None:
         self._sources = sources
         self._roster = roster
-        self._reload_failures = reload_failures
-        self._expiries = expiries
+        self._ports = ports
         self._scrapes = 0
 
     async def __call__(self, request: HTTPRequest) -> HTTPResponse:
@@ -49,20 +55,33 @@ class MetricsPage:
         yield from self._sources()
         yield process.families()
         yield self._certificates()
+        yield self._peer_port()
         yield self._scraping()
 
     def _certificates(self) -> Iterator[Family]:
         failed = gauge("trioetcd_tls_reload_failed", "TLS files that cannot be loaded; 1 each.")
-        for files in sorted(self._reload_failures()):
+        for files in sorted(self._ports.reload_failures()):
             failed.add(1, files=files)
         yield failed
         expiry = gauge(
             "trioetcd_tls_certificate_expiry_timestamp_seconds",
             "When a certificate or a CA that is in use expires, in Unix seconds.",
         )
-        for file, unix_seconds in sorted(self._expiries().items()):
+        for file, unix_seconds in sorted(self._ports.expiries().items()):
             expiry.add(unix_seconds, file=file)
         yield expiry
+
+    def _peer_port(self) -> Iterator[Family]:
+        yield gauge(
+            "trioetcd_peer_port_open",
+            "Whether other machines need no certificate there, in a network that is not private.",
+            self._ports.is_peer_port_open,
+        )
+        yield gauge(
+            "trioetcd_peer_port_accepts_clients",
+            "Whether a client's certificate opens the peer port.",
+            self._ports.accepts_clients_as_peers(),
+        )
 
     def _scraping(self) -> Iterator[Family]:
         yield gauge("promhttp_metric_handler_requests_in_flight", "Scrapes in progress.", 1)

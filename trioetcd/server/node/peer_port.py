@@ -6,6 +6,7 @@ from functools import cache, partial
 from typing import TYPE_CHECKING
 
 from trioetcd.server.api.pages.endpoints import PeerPages
+from trioetcd.server.config.server_settings import open_urls
 from trioetcd.server.node.components import Components
 from trioetcd.server.node.listening import Bound
 from trioetcd.server.node.ports import (
@@ -36,6 +37,8 @@ async def start_peer_ports(
     answers, log = peer_answers(parts, services), parts.log
     ports = ports_at(places, answers, tls, log)
     ports += await tunnel_ports(tls, parts.links.tunnel_listeners, answers, log)
+    exposed = open_urls((url for place in places for url in place.urls), tls and tls.settings)
+    transport.is_peer_port_open = bool(exposed) and not parts.settings.private_peer_network
     transport.start("peer-port", ports)
 
 

@@ -1,5 +1,6 @@
 """The transport of a member: its supervised ports, and the services behind them."""
 
+from collections import defaultdict
 from collections.abc import AsyncIterator, Awaitable, Callable, Sequence
 from contextlib import AbstractAsyncContextManager, asynccontextmanager
 from dataclasses import dataclass
@@ -72,6 +73,8 @@ class Transport:
         self, on_failure: Callable[[str, BaseException], None], peer_tls: ClientTLS | None = None
     ) -> None:
         self._tls: set[ServerTLS | ClientTLS] = set() if peer_tls is None else {peer_tls}
+        self._port_tls = defaultdict[str, set[ServerTLS]](set)  # by the name of the ports
+        self.is_peer_port_open = False  # to other machines, in a network that is not private
         self._node = TreeNode("transport")
         self._supervisor = Supervisor(
             self._node, [], strategy=Strategy.ONE_FOR_ONE, burst=0, period=0, on_failure=on_failure
@@ -125,11 +128,17 @@ class Transport:
         found = [(name, at.timestamp()) for tls in self._tls for name, at in tls.expiries()]
         return dict(sorted(found, reverse=True))  # of a shared file, the earliest time stays
 
+    def accepts_clients_as_peers(self) -> bool:
+        """Whether a certificate for the client port opens the peer port, too."""
+        peers, clients = self._port_tls["peer-port"], self._port_tls["client-port"]
+        return any(one.accepts_clients_of(other) for one in peers for other in clients)
+
     def _start(self, name: str, group: PortGroup, run: Callable[..., Awaitable[None]]) -> bool:
         """Add the group as a child; False if the member has stopped."""
         if self._has_started and self._node.state not in (ActorState.STARTING, ActorState.RUNNING):
             return False
-        self._tls.update(port.tls for port in group.ports if port.tls is not None)
+        self._port_tls[name].update(port.tls for port in group.ports if port.tls is not None)
+        self._tls |= self._port_tls[name]
         if group.ports:
             self._supervisor.start_child(Child(name, run, Restart.TRANSIENT))
         return True

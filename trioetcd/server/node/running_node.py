@@ -366,7 +366,7 @@ def _add_lazy_endpoints(
         from trioetcd.server.node.metric_sources import metric_sources
 
         sources = metric_sources(parts, services, pages)
-        return MetricsPage(sources, services.roster, transport.reload_failures, transport.expiries)
+        return MetricsPage(sources, services.roster, transport)
 
     def revisions() -> Page:
         from trioetcd.server.api.pages.debug import RevisionsPage

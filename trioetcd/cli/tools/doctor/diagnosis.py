@@ -15,6 +15,7 @@ from trioetcd.cli.tools.doctor import (
     backup,
     disk_space,
     histories,
+    peer_ports,
     peers,
     performance,
     replicas,
@@ -453,4 +454,5 @@ CHECKS: tuple[Callable[[ClusterFacts], Iterator[Finding]], ...] = (
     _proxies,
     _programs,
     _access,
+    peer_ports.findings,
 )

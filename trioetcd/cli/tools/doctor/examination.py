@@ -26,7 +26,7 @@ from trioetcd.cli.tools.doctor.replicas import lag_of
 from trioetcd.cli.tools.doctor.stop_check import check_stop
 from trioetcd.cli.tools.monitor.cluster_facts import ClusterFacts
 from trioetcd.cli.tools.monitor.gathering import gather_facts, look_again, wait_for_disks
-from trioetcd.wire.errors import EtcdError
+from trioetcd.wire.errors import EtcdError, PermissionDenied
 from trioetcd.wire.pb import etcdserverpb
 
 if TYPE_CHECKING:
@@ -71,7 +71,8 @@ async def _auth_enabled(invocation: Invocation) -> bool | None:
             etcdserverpb.AuthStatusResponse,
         )
     except EtcdError as error:
-        return True if "user name is empty" in reason_of(error) else None
+        is_refused = isinstance(error, PermissionDenied) or "user name is empty" in reason_of(error)
+        return True if is_refused else None
     except CommandFailed:
         return None
     return answer.enabled
