@@ -4,6 +4,9 @@ A leader keeps no entries for a replica, not even while it sends a snapshot.  So
 entries after a large snapshot are gone when it arrives, and one snapshot would follow the other.
 Raft needs no part in this: the entries are committed, and it resumes by itself once the replica
 has acknowledged the beginning of the log in memory.
+
+The replica's replies go to raft as usual.  So this module learns of them by polling raft's `match`,
+the last index that the replica is known to have.
 """
 
 from collections.abc import Generator, Iterator
@@ -52,7 +55,7 @@ class CatchUp:
 
     def is_outdated(self, link: PeerLink, term: int) -> bool:
         """Whether the snapshot that raft has asked for in this term is of no use any more."""
-        return self._awaited_after(link, term) is None
+        return self._match_if_behind(link, term) is None
 
     async def replaces_snapshot(self, link: PeerLink, term: int, pause: Pause) -> bool:
         """Try entries instead of the snapshot that raft has asked for; False if it is needed."""
@@ -60,7 +63,7 @@ class CatchUp:
 
     async def _attempt(self, link: PeerLink, term: int, pause: Pause) -> _Outcome:
         core, log = self._core, self._core.log
-        match = self._awaited_after(link, term)
+        match = self._match_if_behind(link, term)
         if match is None:
             return _Outcome.OUTDATED
         limit = max(MIN_ENTRIES, core.config.snapshot_bytes() // ENTRY_BYTES)
@@ -78,9 +81,10 @@ class CatchUp:
 
         Slices before them give messages without entries.  Raises _Missing.
         """
-        before: Entry | None = None
-        last = 0, 0  # no entry: the log grows meanwhile, and is read to its end
-        with closing(committed_entries(self._disk, self._directory, match, *last)) as slices:
+        before: Entry | None = None  # the entry that the next message follows
+        # Without a last entry, the log is read to its end, which moves on meanwhile.
+        reading = committed_entries(self._disk, self._directory, match, last=0, last_term=0)
+        with closing(reading) as slices:
             for found in slices:
                 append, entries = Message(MessageType.APPEND, replica, self._core.id, term), found
                 if found and before is None and found[0].index == match:
@@ -101,14 +105,16 @@ class CatchUp:
         One replica is served at a time: with equal shares, none would reach the end of a growing
         log.  It gives up its turn when its window is full, so a slow one delays no other.
         """
-        sent = [match] * WINDOW  # the last index of each message
+        # The last index of each message.  Another may be sent while the replica's `match` is among
+        # the last WINDOW, so the list begins with that many.
+        sent = [match] * WINDOW
         has_more = True
         while has_more:
             outcome = await self._wait_for(link, term, sent, sent[-WINDOW])
             if outcome is not _Outcome.SENT:
                 return outcome
             async with self._turn:
-                while has_more and self._awaited_after(link, term) in sent[-WINDOW:]:
+                while has_more and self._match_if_behind(link, term) in sent[-WINDOW:]:
                     await pause()
                     has_more = await self._send_next(link, appends, sent)
         outcome = await self._wait_for(link, term, sent, sent[-1])  # or they would be sent again
@@ -129,14 +135,14 @@ class CatchUp:
         """Wait until the replica has acknowledged `index`, which is one of `sent`."""
         with trio.move_on_after(link.timeouts.request):
             # With another `match`, it was further than the leader knew, and has ignored them.
-            while (match := self._awaited_after(link, term)) is not None and match in sent:
+            while (match := self._match_if_behind(link, term)) is not None and match in sent:
                 if match >= index:
                     return _Outcome.SENT
                 await trio.sleep(POLL_SECONDS)
             return _Outcome.OUTDATED
         return _Outcome.TOO_SLOW
 
-    def _awaited_after(self, link: PeerLink, term: int) -> int | None:
+    def _match_if_behind(self, link: PeerLink, term: int) -> int | None:
         """The replica's last entry; None unless this leader has dropped the next from memory."""
         progress = self._core.status().peers.get(link.peer)
         if progress is None or self._core.leading_term != term or not link.bulk.is_open:

@@ -89,7 +89,7 @@ class DirectCalls:
     async def ask_reports(
         self, members: Sequence[Member], cluster_id: int
     ) -> dict[Member, PeerReport]:
-        """Ask all these members at once, at all their peer URLs, which members they reach."""
+        """Ask all these members at once which members they reach; any URL's response counts."""
         urls = (url for member in members for url in member.peer_urls)
         at_url = await ask_all(urls, partial(self._report_at, cluster_id))
         return {
@@ -147,7 +147,8 @@ class DirectCalls:
         is_trioetcd = False
         with suppress(BadURL, *BROKEN), trio.move_on_after(self.seconds):
             response = await Dialer(self.network, self.tls).request(url, "GET", "/raft/probing")
-            is_trioetcd = FORMAT_HEADER in response.headers or response.status == 404  # a lobby
+            # A member that is still starting has no such endpoint, whereas etcd always has.
+            is_trioetcd = FORMAT_HEADER in response.headers or response.status == 404
         try:
             if is_trioetcd:
                 await self._call_for_members(url, MEMBERS)

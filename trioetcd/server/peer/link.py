@@ -104,7 +104,7 @@ class MemberLink:
         self.peer = peer
         self.addresses = Addresses(tuple(urls))
         self.scope = trio.CancelScope()
-        self.is_retiring = False
+        self.is_retiring = False  # the member was removed, and the link closes soon
         self.active_since: float | None = None  # Trio's time; None: not connected
         self.traffic = traffic
         self.timeouts = settings.timeouts
@@ -210,7 +210,18 @@ class MemberLink:
 
 
 class PeerLink(MemberLink):
-    """The link to one member.  Messages are sent while `run` is running."""
+    """The link to one member.  Messages are sent while `run` is running.
+
+    Each stream has a queue: `bulk` for APPENDs and proposals, and `control` for all other messages.
+    The member is *active* while the control stream is open.  The connections for `bulk` and for
+    snapshots are the *data channels*.  Two flags change what `send` does for a while:
+
+    - `_is_introduced` is false from `introduce_again` until the next stream for entries opens.  A
+      stream tells the member about this member's log only at its beginning, and entries must not
+      overtake the news of a healing.  So the next APPEND closes the stream instead of using it.
+    - `_is_changing_over` is true while the link leaves a tunnel or a former URL for a listed URL,
+      until the new control stream is open.  Proposals wait in `_proposals` meanwhile.
+    """
 
     def __init__(
         self,
@@ -226,9 +237,11 @@ class PeerLink(MemberLink):
         self.bulk = PeerSendQueue("entries", traffic, self._log_dropped)
         self.connector = PeerConnector(peer, settings)
         self._channels: dict[PeerSendQueue, Channel] = {}  # of the open streams
-        self._avoided_process = 0  # see `avoid_process`; releases up to 0.6 name none, so 0
+        # The last process that was refused as too old.  Releases up to 0.6 name no process, so 0 is
+        # always avoided.
+        self._avoided_process = 0
         self._is_changing_over = False
-        self._is_introduced = True  # the stream for entries has the latest introduction
+        self._is_introduced = True
         self._control_scope = trio.CancelScope()
         self._proposals: list[tuple[float, Message]] = []  # each with the time it was queued
         self._rpc_channel: Channel | None = None
@@ -381,6 +394,7 @@ class PeerLink(MemberLink):
         except EtcdError as error:
             reason = str(error)
             if queue is self.control:
+                # If a tunnel was used, the failure at the peer URL is the one to report.
                 at_url = self.connector.failure if channel in self.connector.tunneled else None
                 self._note_failure(at_url or failure_of_call(error))
             if url in self.urls:  # anything may run at a former URL by now
@@ -390,7 +404,10 @@ class PeerLink(MemberLink):
         return reason
 
     async def _send_batches(self, stream: ClientStreamingCall, queue: PeerSendQueue) -> str:
-        """Send batches until the stream closes or stalls; return the reason."""
+        """Send batches until the stream closes or stalls; return the reason.
+
+        The member sends nothing after it has accepted the stream, so `receive` ends only with it.
+        """
         ended = "the peer closed the stream"
         timeouts = self._settings.timeouts
         stall = timeouts.stall if queue is self.bulk else timeouts.ping + timeouts.pong
@@ -492,6 +509,7 @@ class PeerLink(MemberLink):
             await self.until_active()
             uses_tunnel = not self.connector.tunneled.isdisjoint(self._channels.values())
             is_detour = uses_tunnel or self._url not in self.urls
+            # A recorded failure is tried again, too, so that it ends once the URL works.
             if not (is_detour or self.connector.failure or self.reachability.failing_step):
                 continue
             url = self.addresses.listed_url
@@ -515,7 +533,7 @@ class PeerLink(MemberLink):
             for queue, channel in list(self._channels.items()):
                 was_sent = False
                 while not was_sent:
-                    was_sent = queue.is_flushed
+                    was_sent = queue.is_flushed  # read first, so that the call follows all messages
                     # The response shows that all earlier bytes of this connection have arrived.
                     await channel.unary(IDENTIFY, b"", metadata=self._headers)
         self.reconnect()

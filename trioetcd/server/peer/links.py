@@ -46,7 +46,12 @@ type AnyLink = PeerLink | EtcdLink
 
 
 class Links:
-    """The links to all other members; implements raft's `Peers`."""
+    """The links to all other members; implements raft's `Peers`.
+
+    There is a link to each member in `_wanted`, which follows the membership, and to each in
+    `_callers`, which have called although the membership lacks them, as at a new member.  Methods
+    only change these tables and set `_changed`.  `run` then starts and closes the links.
+    """
 
     def __init__(self, settings: LinkSettings, catch_up: CatchUp | None = None) -> None:
         self._catch_up = catch_up

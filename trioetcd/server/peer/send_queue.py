@@ -98,7 +98,7 @@ class PeerSendQueue:
         return len(waiting) >= MAX_MESSAGES or (bool(waiting) and self._bytes + size > MAX_BYTES)
 
     def open(self, stream: OutgoingStream | None = None) -> None:
-        """Accept messages.  Without a stream, all of them are queued."""
+        """Accept messages.  Without a stream, which only tests omit, all of them are queued."""
         self._clear()
         self.is_open = True
         self._stream = stream

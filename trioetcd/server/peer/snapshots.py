@@ -40,9 +40,8 @@ if TYPE_CHECKING:
 
 BYTES_PER_SECOND = 48 << 20
 PAUSE_FACTOR = 3.0  # pause after each chunk, as a multiple of the time it took to read
-MAX_CATCH_UP = (
-    0.1  # seconds of delay that are made up for, since a busy event loop delays each chunk
-)
+# Seconds of delay that are made up for, since a busy event loop delays each chunk.
+MAX_CATCH_UP = 0.1
 
 
 async def send_snapshot(
@@ -85,7 +84,7 @@ async def _send_chunks(
 ) -> int:
     chunks = outgoing.chunks()
     digest, size = sha256(), 0
-    due = trio.current_time()
+    due = trio.current_time()  # when BYTES_PER_SECOND allows the next chunk
     while True:
         if pause is not None:
             await pause()

@@ -1,11 +1,17 @@
 """Opens connections to one trioetcd member: at its peer URL, or else through a tunnel.
 
-Every connection tries the peer URL first.  If that has failed before and a tunnel is available, the
-attempt is short.  While the peer URL works, this member offers tunnels in return (`tunnels.py`).
+A *tunnel* is a connection that runs inside a `Tunnel` call which the other side has opened.  An
+*offer* is such a call that is still idle.  Offers go both ways:
+
+- The member's offer is in `tunnels`.  Every connection tries the peer URL first, and uses the offer
+  if that fails.  If the URL has failed before and a tunnel is available, the attempt is short.
+- While the peer URL works, `offer_tunnels` keeps one offer of this member open, in case the member
+  cannot dial back.
 """
 
 from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager
+from functools import partial
 from typing import TYPE_CHECKING
 
 import trio
@@ -45,8 +51,8 @@ class PeerConnector:
         self._settings = settings
         self._timeouts = settings.timeouts
         self._reached = trio.Event()  # a peer URL has worked since the last offer failed
-        self._reached_at = Address()
-        self._idle_offer = trio.CancelScope()
+        self._reached_at = Address()  # that URL, to which offers are made
+        self._idle_offer = trio.CancelScope()  # of this member's offer, until the member uses it
         self._is_unlisted = False  # the member has refused an offer because of this one's URLs
 
     @property
@@ -68,8 +74,8 @@ class PeerConnector:
         except BadURL as error:  # `member update` accepts any text
             self.failure = DialFailure(DialStep.LOOKUP, str(error))
             raise Unreachable(str(error), maybe_sent=False) from error
-        pings = self._timeouts.ping, ping_timeout
-        async with self._open(self._settings.network, address, *pings) as channel:
+        open_at = partial(self._open, ping_interval=self._timeouts.ping, ping_timeout=ping_timeout)
+        async with open_at(self._settings.network, address) as channel:
             failure = await self._dial(channel, may_tunnel=may_tunnel)
             if failure is None:
                 yield channel
@@ -77,7 +83,7 @@ class PeerConnector:
         if not (may_tunnel and self.has_tunnel):
             raise Unreachable(failure.error, maybe_sent=False)
         for inner_url in self.tunnels.urls_for(url):
-            async with self._open(self.tunnels, parse_url(inner_url), *pings) as channel:
+            async with open_at(self.tunnels, parse_url(inner_url)) as channel:
                 self.tunneled.add(channel)
                 try:
                     if await _connects(channel):
@@ -90,7 +96,7 @@ class PeerConnector:
 
     @asynccontextmanager
     async def _open(
-        self, network: Network, address: Address, ping_interval: float, ping_timeout: float
+        self, network: Network, address: Address, *, ping_interval: float, ping_timeout: float
     ) -> AsyncIterator[Channel]:
         """Like `open_channel`, but an error of the block is not wrapped in a group."""
         from trioetcd.wire.grpc.client.channel import Channel, ChannelOptions
@@ -119,7 +125,9 @@ class PeerConnector:
             address = parse_url(url)
         except BadURL as error:
             return DialFailure(DialStep.LOOKUP, str(error))
-        async with self._open(settings.network, address, timeouts.ping, timeouts.pong) as channel:
+        async with self._open(
+            settings.network, address, ping_interval=timeouts.ping, ping_timeout=timeouts.pong
+        ) as channel:
             if failure := await self._connect(channel):
                 return failure
             headers = settings.stream_introduction(self._peer)
@@ -143,14 +151,17 @@ class PeerConnector:
         raise Unreachable("the peer did not accept the stream in time", maybe_sent=True)
 
     async def _dial(self, channel: Channel, *, may_tunnel: bool) -> DialFailure | None:
-        """Connect at the peer URL, and record the outcome."""
+        """Connect at the peer URL, and record the outcome.
+
+        An attempt that is given up for a tunnel has no outcome, and returns the previous failure.
+        """
 
         async def give_up_for_tunnel(scope: trio.CancelScope) -> None:
             if not self.has_tunnel:
                 await self.tunnels.wait_for_offer()
             scope.deadline = trio.current_time() + self._timeouts.redial
 
-        failure = self.failure
+        failure = self.failure  # it stays if `give_up_for_tunnel` cancels the block below
         async with background_tasks() as nursery:
             if may_tunnel and failure is not None:
                 nursery.start_soon(give_up_for_tunnel, nursery.cancel_scope)
@@ -188,24 +199,36 @@ class PeerConnector:
             while True:
                 await self._reached.wait()
                 began = trio.current_time()
-                if await nursery.start(self._offer):
-                    continue
-                if self.failure is not None:
+                is_in_use = await nursery.start(self._offer)
+                if is_in_use:
+                    continue  # the tunnel goes on in the nursery, and the next offer is due at once
+                if self.failure is not None:  # the peer URL fails, too, so wait until it works
                     self._reached = trio.Event()
-                failures = (
-                    1 if trio.current_time() - began > self._timeouts.request else failures + 1
-                )
+                # The end of an offer that had stayed open for long is a first failure again.
+                has_lasted = trio.current_time() - began > self._timeouts.request
+                failures = 1 if has_lasted else failures + 1
                 await trio.sleep(self._settings.pause(failures))
 
     async def _offer(self, *, task_status: trio.TaskStatus[bool]) -> None:
-        """Make one `Tunnel` call.  Reports True when the member begins to use it, or else False."""
+        """Make one `Tunnel` call, and serve it.
+
+        The task counts as started only when the offer is decided: with True once the member begins
+        to use it, and with False if it has ended unused.
+        """
         settings, timeouts, is_used = self._settings, self._timeouts, False
-        opening = self._open(settings.network, self._reached_at, timeouts.server, timeouts.stall)
+        # An offer is mostly idle, and in a tunnel that is used a ping may wait behind megabytes.
+        opening = self._open(
+            settings.network,
+            self._reached_at,
+            ping_interval=timeouts.server,
+            ping_timeout=timeouts.stall,
+        )
         with trio.CancelScope() as self._idle_offer:
             try:
                 headers = settings.stream_introduction(self._peer)
                 async with opening as channel, channel.stream(TUNNEL, metadata=headers) as call:
                     if (scheme := await call.receive()) is not None:
+                        # `renew_offers` must not close a tunnel in use, so it gets an empty scope.
                         self._idle_offer, is_used = trio.CancelScope(), True
                         task_status.started(True)
                         await settings.tunnel_listeners.serve(
@@ -229,8 +252,9 @@ async def _connects(channel: Channel) -> bool:
 
 def failure_of_call(error: EtcdError) -> DialFailure:
     """Classify the error of a call on an established connection."""
-    # A status such as UNAVAILABLE is `Unanswered`, although the server has sent it.
-    is_sent = isinstance(error, Unanswered) or not isinstance(error, NoAnswer | TimedOut)
-    is_rejected = is_sent and not isinstance(error, NotGRPC)
+    # `NoAnswer` means that the call's result is unknown.  Its subclass `Unanswered` is a status
+    # such as UNAVAILABLE, which the other side did send.
+    is_response = isinstance(error, Unanswered) or not isinstance(error, NoAnswer | TimedOut)
+    is_rejected = is_response and not isinstance(error, NotGRPC)
     step = DialStep.ADMISSION if is_rejected else DialStep.RESPONSE
     return DialFailure(step, str(error), Objection.of(error))

@@ -72,8 +72,8 @@ class EtcdLink(MemberLink):
         self._reads_v2 = is_below(etcd_release, "3.6.0")
         self._caller = caller
         self._dialer = dialer
-        self._streams: dict[str, OutgoingStream] = {}
-        self._readers = 0  # streams that this member has opened
+        self._streams: dict[str, OutgoingStream] = {}  # on which this member sends, by kind
+        self._readers = 0  # the open streams on which this member receives
         self._commits = KnownCommits()
         self._proposals = ForeignProposals(settings.timeouts.proposal)
         self._posts_in, self._posts = trio.open_memory_channel[Message](WAITING_POSTS)
@@ -101,7 +101,8 @@ class EtcdLink(MemberLink):
             self._commits.sent(message)
             if not self._reads_v2:
                 message = without_v2_requests(message)
-        if not (self._post(message) if stream is None else stream.put(message)) and is_append:
+        is_queued = self._post(message) if stream is None else stream.put(message)
+        if is_append and not is_queued:
             self._settings.raft.unreachable(self.peer)
 
     def _post(self, message: Message) -> bool:
@@ -199,7 +200,7 @@ class EtcdLink(MemberLink):
 
     async def _keep_receiving(self, kind: str) -> None:
         while True:
-            steps = [DialStep.LOOKUP]
+            steps = [DialStep.LOOKUP]  # that the dialer has begun; a failure belongs to the last
             try:
                 await self._receive(kind, steps.append)
             except FAILURES as error:
@@ -389,6 +390,7 @@ class ForeignProposals:
         self._kept[self._last_number] = now, message
 
     def declined(self, reply: Message) -> None:
+        """Take raft's PROPOSE_REPLY: its context is the number, and its hint the reason."""
         kept = self._kept.pop(reply.context, None)
         if kept is not None and reply.hint == DeclineReason.NOT_LEADING:
             self._declined.append(kept)

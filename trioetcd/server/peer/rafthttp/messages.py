@@ -1,5 +1,13 @@
 """Converts raft messages to and from etcd's `raftpb`.
 
+Our `Message.context` is a number whose meaning depends on the type, and etcd keeps it elsewhere:
+
+    type                    our context                   in etcd's message
+    HEARTBEAT, its reply    the round of read indexes     `context`, as bytes
+    READ_INDEX, its reply   the id of the request         the data of the only entry
+    VOTE                    TRANSFER or 0                 `context`, as a fixed text
+    TRANSFER_LEADER         the member that is to lead    `sender`
+
 Pure.
 Source: etcd-io/raft raftpb/raft.proto, raft.go.
 """
