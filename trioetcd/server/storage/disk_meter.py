@@ -29,7 +29,8 @@ class FreePages:
     """
 
     def __init__(self) -> None:
-        self._in_use = self._max_size = UNLIMITED
+        self._in_use = UNLIMITED  # at the last call; a decrease shows a compaction
+        self._max_size = UNLIMITED  # a file that grows beyond it has not used its free pages
 
     def usable(self, size: int, in_use: int, free: int, margin: int) -> int:
         """`size` and `in_use` describe the file, `free` and `margin` its disk."""
@@ -63,7 +64,7 @@ class DiskMeter:
         self._raft_log = raft_log
         self._log = log
         self._keeps_copy = keeps_copy
-        self._has_copy_fitted = False
+        self._has_copy_fitted = False  # a copy of the database has fitted since the startup
         self._store = store
         self._free_pages = FreePages()
         self._spaces: tuple[Space, Space] | None = None  # the last that could be measured
@@ -84,6 +85,7 @@ class DiskMeter:
     def _usage_of(self, spaces: tuple[Space, Space]) -> Usage:
         rows, log, (data, wal) = self._backend.backend, self._raft_log, spaces
         size, in_use = rows.engine.size(), rows.engine.size_in_use()
+        # The segments before the last can be removed after a snapshot, unless all are to be kept.
         obsolete = len(self._wal.segments) - 1 if self._snapshotter.retention.max_wals else 0
         unapplied = log.size_bytes(max(log.applied, log.offset), log.last_index)
         unstable = log.size_bytes(max(log.stable, log.offset), log.last_index)
@@ -114,7 +116,7 @@ class DiskMeter:
         """
         reserved = usage._replace(copy=size)
         self._has_copy_fitted |= reserved.copy_slack >= 0
-        is_lent = reserved.room()[0] < TIGHT_BYTES and self._has_second_database()
+        is_lent = reserved.room().data < TIGHT_BYTES and self._has_second_database()
         return reserved if self._has_copy_fitted and not is_lent else usage
 
     def _measure(self) -> tuple[Space, Space] | None:

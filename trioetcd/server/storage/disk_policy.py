@@ -33,6 +33,13 @@ MAX_WAITING_BYTES = 64 << 20  # of changes that wait in memory for space on a fu
 UNLIMITED = 1 << 62
 
 
+class Rooms(NamedTuple):
+    """The bytes that may still be written by the disk of the database, and by that of the log."""
+
+    data: int
+    wal: int
+
+
 class Usage(NamedTuple):
     """The disks of a member, and what it keeps there; in bytes."""
 
@@ -55,11 +62,10 @@ class Usage(NamedTuple):
         """What is free for the database next to a copy and one segment; negative if none fits."""
         return self.data.free + self.log_surplus * self.is_shared - self.copy
 
-    def room(self) -> tuple[int, int]:
-        """What may still be written by the disk of the database, and by that of the log."""
+    def room(self) -> Rooms:
         data = self.copy_slack - margin(self.data) - self.tombstones
         data = data // 2 if self.copy else data + self.free_pages  # the copy grows, too
-        return data - self.unwritten, self.wal.free + self.segment_left - LOG_MARGIN_BYTES
+        return Rooms(data - self.unwritten, self.wal.free + self.segment_left - LOG_MARGIN_BYTES)
 
     def disks(self) -> list[tuple[str, Space, int]]:
         """Each file system with its room, named after the first directory that it holds."""
@@ -144,15 +150,29 @@ class Decision(NamedTuple):
     asks_peers: bool = False  # exchange reports
 
 
+class _Snapshot(NamedTuple):
+    log_index: int
+    size: int
+
+
+_NO_SNAPSHOT = _Snapshot(0, 0)
+
+
 class DiskPolicy:
-    """The decisions of one member.  Its clock is `written`, the bytes appended to its log."""
+    """The decisions of one member.  Its clock is `written`, the bytes appended to its log.
+
+    All members write the same entries, so the others may have filled up in the very moment in
+    which this member becomes short.  It therefore steps aside in favour of the others, or changes
+    the alarm, only once it has *asked*: it has exchanged reports since it became short, and since
+    the last step in which no exchange was needed.
+    """
 
     def __init__(self, own: NodeID) -> None:
         self._own = own
         self._reports: dict[NodeID, tuple[Report, int]] = {}  # with `written` at their arrival
         self._has_asked = False
         self._aside_at: int | None = None  # `written` when it first stepped aside in this shortage
-        self._awaited = 0, 0  # log index and size of a snapshot that did not fit
+        self._unfit_snapshot = _NO_SNAPSHOT  # the last that was announced, if it did not fit
         self.report = Report()
 
     def members_behind(self) -> set[NodeID]:
@@ -171,16 +191,18 @@ class DiskPolicy:
 
     def snapshot_announced(self, index: int, size: int, room: int) -> None:
         """A member that needs a snapshot is short while it has no room for that."""
-        self._awaited = (index, size) if size > room else (0, 0)
+        self._unfit_snapshot = _Snapshot(index, size) if size > room else _NO_SNAPSHOT
 
     def step(self, usage: Usage | None, peers: Peers, written: int, applied: int) -> Decision:
         """Decide.  `usage` is None if the disks have no limit."""
-        awaited = self._awaited[1] if applied < self._awaited[0] else 0
-        is_stuck = usage is not None and awaited > second_database_room(usage.data)
+        snapshot = self._unfit_snapshot
+        awaited_bytes = snapshot.size if applied < snapshot.log_index else 0
+        is_stuck = usage is not None and awaited_bytes > second_database_room(usage.data)
         own = self._own_report(usage, is_stuck)
         others = self._others(peers, written)
         asks = peers.has_alarm or any(one.room < TIGHT_BYTES for one in (own, *others.values()))
-        has_become_short = self.report.level is SpaceLevel.ROOMY is not own.level
+        had_room = self.report.level is SpaceLevel.ROOMY
+        has_become_short = had_room and own.level is not SpaceLevel.ROOMY
         self._has_asked &= asks and not has_become_short
         voting = [report for peer, report in others.items() if peer in peers.voters]
         quorum = len(peers.voters) // 2 + 1
@@ -190,15 +212,18 @@ class DiskPolicy:
         elif is_aside := is_stuck or self._steps_aside(usage, peers, voting, quorum, written):
             self._aside_at = written if self._aside_at is None else self._aside_at
             own = own._replace(level=SpaceLevel.BEHIND)
-            snapshot_room = _curing_snapshot(usage, is_awaited=awaited > 0)
+            snapshot_room = _curing_snapshot(usage, is_awaited=awaited_bytes > 0)
         self.report = own
         if self._own in peers.voters:
             voting.append(own)
+        # Clients may write what the roomiest quorum can take.  If fewer voters are connected than a
+        # quorum needs, writes are refused for lack of space only if one of them is short.
         rooms = sorted((one.room for one in voting if one.level is SpaceLevel.ROOMY), reverse=True)
         is_refusing = len(rooms) < min(quorum, len(voting))
         allowance = 0 if is_refusing else min(rooms[:quorum], default=UNLIMITED)
-        is_due = is_refusing != peers.has_alarm and not is_aside and self._owns_alarm(peers)
-        return Decision(is_aside, snapshot_room, allowance, is_refusing if is_due else None, asks)
+        changes_alarm = is_refusing != peers.has_alarm and not is_aside and self._owns_alarm(peers)
+        alarm = is_refusing if changes_alarm else None
+        return Decision(is_aside, snapshot_room, allowance, alarm, asks_peers=asks)
 
     def _own_report(self, usage: Usage | None, is_stuck: bool) -> Report:
         """`is_stuck`: it needs a snapshot that does not fit."""
@@ -236,7 +261,7 @@ class DiskPolicy:
         return not is_needed or second_database_room(usage.data) <= usage.unwritten
 
     def _owns_alarm(self, peers: Peers) -> bool:
-        """The leader raises and clears the alarm, unless it runs a program that does not."""
+        """The leader raises and clears the alarm, unless it sends no reports, as with etcd."""
         if peers.leader == self._own:
             return self._has_asked or not peers.connected
         is_unaware = peers.leader in peers.connected and peers.leader not in self._reports
@@ -252,6 +277,7 @@ def _curing_snapshot(usage: Usage, *, is_awaited: bool) -> int:
     fitting = second_database_room(usage.data)
     if is_awaited:
         return fitting
+    # What is free once the present database is gone, less the margin and some room to resume with.
     left = usage.copy_slack + usage.copy + usage.size - margin(usage.data) - 4 * RESUME_BYTES
     # Each snapshot must shrink the file, or one would follow the other if the log's disk is full.
     return max(min(fitting, left // 2 if usage.copy else left, usage.size * 7 // 8), 0)

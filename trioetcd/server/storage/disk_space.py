@@ -46,7 +46,7 @@ class DiskSpace:
         self._peers = peers
         self._proposed_bytes = proposed_bytes
         self._on_change = on_change
-        self._unmeasured = 0  # bytes that may be appended before the next measurement
+        self._bytes_until_check = 0  # that a follower may still append
         self.policy = policy
         self.decision = Decision()
 
@@ -59,7 +59,7 @@ class DiskSpace:
         after = self.policy.step(
             self.meter.usage(), self._peers(), self._wal.written_bytes, applied
         )
-        self.decision, self._unmeasured = after, MEASURED_BYTES
+        self.decision, self._bytes_until_check = after, MEASURED_BYTES
         if _actions(before) != _actions(after) or level != self.policy.report.level:
             self._on_change()
         return after
@@ -73,8 +73,8 @@ class DiskSpace:
 
     def has_room_for(self, entries: Sequence[Entry]) -> bool:
         """Whether a follower may append these entries."""
-        self._unmeasured -= data_bytes(entries)
-        return not (self.check() if self._unmeasured < 0 else self.decision).is_aside
+        self._bytes_until_check -= data_bytes(entries)
+        return not (self.check() if self._bytes_until_check < 0 else self.decision).is_aside
 
     # -- A second database
 
@@ -91,7 +91,8 @@ class DiskSpace:
     def fits_next_to_reserve(self, size: int) -> bool:
         """Whether the member would still have room for writes with `size` bytes less."""
         usage = self.meter.usage()
-        return usage is None or size < usage._replace(free_pages=0).room()[0]
+        # Another file cannot use the free pages in the database.
+        return usage is None or size < usage._replace(free_pages=0).room().data
 
     def _second_database_room(self) -> int:
         data = self.meter.data_space()
@@ -99,7 +100,7 @@ class DiskSpace:
 
     def is_full(self, size: int) -> bool:
         """Whether the database's disk cannot take `size` bytes."""
-        self.check()  # a commit has failed, so it does not lead to a measurement
+        self.check()  # the caller's commit has failed, and only one that succeeds causes a check
         data = self.meter.data_space()
         return data is not None and data.free < size + FULL_BYTES
 

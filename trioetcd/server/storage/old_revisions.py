@@ -53,17 +53,19 @@ def measure(store: Store) -> Slices[OldRevisions]:
         DatabaseDamaged: a row is unreadable, or the rows do not match their checksum.
     """
     first, last = max(store.compact_revision, 0), store.revision
-    width = (last - first) // STEPS + 1
+    width = (last - first) // STEPS + 1  # revisions in one step
     freed, total, scan = Counter[int](), 0, VerifiedScan(store.backend, last)
     while True:
         for row, keyvalue in scan.page(SLICE_ROWS):
             main = parse_row_key(row)[0]
             size, key = len(row) + len(keyvalue) + ROW_OVERHEAD_BYTES, key_of(keyvalue)
+            # The index returns revisions as tuples that begin with the main revision.
             if main <= first and (store.index.at(key, first) or (0,))[0] != main:
-                continue
+                continue  # the last compaction is about to remove this row
             total += size
+            # A tombstone is freed at its own revision, and any other row at its key's next one.
             later = [(main,)] if is_tombstone(row) else store.index.changes(key, main + 1, last, 1)
-            if later:
+            if later:  # count the row at the first step that reaches that revision
                 freed[min(later[0][0] + (first - later[0][0]) % width, last)] += size
         if scan.is_done:
             break
@@ -84,6 +86,7 @@ class OldRevisionMeter:
         self._client = client
         self._gate = gate
         self._turn = trio.Semaphore(1)
+        # The last result, after the compact revision and the revision at which it was begun.
         self._known: tuple[tuple[int, int], OldRevisions] | None = None
 
     async def measure(self) -> OldRevisions:
