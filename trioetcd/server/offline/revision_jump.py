@@ -20,6 +20,9 @@ def snapshot_jump(revision: int, members: int, unix_seconds: float) -> int:
     Several members restore separately and must agree, so their jump cannot depend on the time.  A
     single member begins at the clock's revision, plus whole BUMPs if that is too close.  A fixed
     minimum would give each restore of such a snapshot the same revisions.
+
+    For example, if the clock's revision is 5 above the snapshot's, the jump is BUMP + 5.  If it is
+    5 below, the jump is 2 * BUMP - 5.  Both end a whole number of BUMPs above the clock's revision.
     """
     if members > 1:
         return BUMP

@@ -92,6 +92,8 @@ class Salvager:
 
     def _from_best_source(self) -> Salvaged:
         """The first result without doubts, or else the one with the highest revision."""
+        # Each attempt deletes the database of the one before, so the best may have to be repeated.
+        # An attempt is ranked by its revision, then by its doubts, and then by its order.
         attempts: list[tuple[tuple[int, int, int], Callable[[], Salvaged]]] = []
         for attempt in self._sources():
             found = self._with_log(attempt())
@@ -102,6 +104,7 @@ class Salvager:
         return found if best is attempt else self._with_log(best())
 
     def _sources(self) -> Iterator[Callable[[], Salvaged]]:
+        """Yield a function for each commit that a database file still has, and one for none."""
         for path in self.databases:
             with closing(_Readable(self.disk, path)) as source:
                 count = len(DamagedFile(source.read, source.size).commits())
@@ -248,6 +251,7 @@ def _copy_keys(file: DamagedFile, commit: Commit, found: Salvaged) -> None:
 
         stray = (row for row, is_free in file.stray_rows(commit) if is_missing(row[0], is_free))
         _store(engine, KEY, filter(_is_revision, stray))
+    # By how much the checksum of the copied rows differs from the stored one; None without that.
     excess = None if commit.sums is None else checksum_of(_keys(engine)) - commit.sums[KEY]
     if excess == 0:
         return
@@ -322,7 +326,9 @@ class _ReadableLog:
         to be committed, or the log ends.
         """
         waiting: deque[Entry] = deque()
-        applied, commit, last, term = first, 0, 0, 0
+        applied = first  # the database's last entry; `first` moves on with each that is yielded
+        commit = 0
+        last, term = 0, 0  # of the entry that was read last; a snapshot may raise the index
         metadata = b""
         for kind, data in self._records(first):
             # A record's kind has no checksum; an entry with a wrong one leaves a gap.
@@ -331,6 +337,7 @@ class _ReadableLog:
                     entry = parse_entry(data)
                     while waiting and waiting[-1].index >= entry.index:
                         waiting.pop()
+                    # The term has changed within the damage, which may hide a new leader's entries.
                     if self._damage and last > applied and term not in (0, entry.term):
                         self.doubts.append(
                             f"{self._damage}: earlier entries may have been replaced"
@@ -365,7 +372,7 @@ class _ReadableLog:
         start = max((at for at, one in enumerate(found) if one.first_index <= first), default=0)
         for segment in found[start:]:
             path = f"{self._directory}/{segment.name}"
-            position: tuple[int, int] | None = 0, 0
+            position: tuple[int, int] | None = 0, 0  # the offset and the CRC at which to read on
             while position is not None:
                 with closing(SegmentScan(self._disk, path, None, is_last=True)) as scan:
                     scan.offset, scan.crc = position
@@ -375,6 +382,7 @@ class _ReadableLog:
                 position = self._behind_damage(path, scan.offset)
 
     def _behind_damage(self, path: str, offset: int) -> tuple[int, int] | None:
+        """Note any damage at `offset`, and return where the next intact record is, if anywhere."""
         damage = f"{path} is unreadable at offset {offset}"
         try:
             remainder = Remainder(self._disk, path, offset)

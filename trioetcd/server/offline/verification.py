@@ -186,6 +186,7 @@ def compare(
 ) -> int:
     """Compare the rows of a bucket (of keys, those after a revision) and return their number."""
     pending = _pending_compaction(found) if bucket == KEY else -1
+    # Both are in the order of their keys.  `ours` is the member's row, and `theirs` the replay's.
     left, right = _comparable_rows(found, bucket, since), _comparable_rows(expected, bucket, since)
     ours, theirs = next(left, None), next(right, None)
     count = 0
@@ -306,30 +307,31 @@ class _LogReplay:
         if requests & {"quota_set", "quota_remove"}:
             report.replay = NotReplayed.QUOTAS_CHANGED
             return
+        # Look for the revision at the snapshot: the one from which the replay ends at `now`.
         now = _newest(self._engine)
         compacted = revision_of(self._engine.get(META, SCHEDULED_COMPACTION))
         # A compaction that is not in the log is older, and may be the jump of a restore.
         earliest = FIRST_REVISION if "compaction" in requests else max(FIRST_REVISION, compacted)
         guess = max(earliest, now - len(entries))
-        has_base = False
+        is_found = False
         for _ in range(GUESSES):
             self._progress("rebuilding the state at the snapshot", 0, 0)
             base = _base(self._engine, guess, entries)
             offline = self._replayed(base, conf_state, entries)
             reached = _newest(offline.engine)
-            if has_base := reached == now:
+            if is_found := reached == now:
                 break
             guess += now - reached
             if not FIRST_REVISION <= guess <= now:
                 break
-        if has_base:
-            lacks_base = compacted > guess
+        if is_found:
+            is_compacted_away = compacted > guess
         else:  # a compaction may have removed the rows with which a guess would succeed
-            lacks_base = "compaction" in requests and compacted > now - len(entries)
-        if lacks_base:
+            is_compacted_away = "compaction" in requests and compacted > now - len(entries)
+        if is_compacted_away:
             report.replay = NotReplayed.COMPACTED
             return
-        if not has_base:
+        if not is_found:
             report.fault(
                 "replaying the log from the snapshot does not produce the database's revision"
             )

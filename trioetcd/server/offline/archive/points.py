@@ -2,6 +2,10 @@
 
 A *point* is a revision, a time, or the history's end.  If it cannot be restored, the error has the
 cause and the nearest points that can.
+
+A history's `Chain` is a list of *stretches*, which are runs of log files.  A stretch can be
+restored from its first snapshot on.  What precedes it is either a `gap`, which the backup has
+recorded because it had missed entries, or a `missing` file, which is damage.
 """
 
 import time
@@ -87,8 +91,10 @@ def _unavailable(
     is_within: bool,
     previous: Chain | None = None,
 ) -> ArchiveError:
-    """The error for a point before the first snapshot of a stretch, within it or before it.
+    """The error for a point before the first snapshot of a stretch.
 
+    `is_within` says that the stretch has begun by the point.  A stretch after a gap begins with a
+    snapshot, so that snapshot is then lost.
     `previous` is an earlier history that may have the point.
     """
     last = chain.last_point_before(stretch)
@@ -113,12 +119,13 @@ def check_clock(
     `on_wait` is called before waiting for that file.  `members_agree` says whether the clocks of
     running members agree with this machine's, and is None if no member was asked.
     """
+    # `age` is the time since a history's end by this machine's clock; None if the end lies ahead.
     chain = min(chains, key=lambda one: age(one) or 0.0)
     seconds = age(chain)
     is_wrong = seconds is None
     if seconds is not None and not (members_agree and seconds < PATIENCE):
         on_wait()
-        is_wrong = members_agree is False
+        is_wrong = members_agree is False  # this stands if no further file appears
         for _ in range(int(PATIENCE / POLL_SECONDS)):
             began = time.monotonic()
             time.sleep(POLL_SECONDS)
@@ -141,7 +148,10 @@ class _TimeLookup:
     point: Time
 
     def run(self, on_wait: Callable[[Time], None]) -> Located:
-        """Raises BackupError."""
+        """Search, and list the archive again if files have vanished, or may soon cover the time.
+
+        Raises BackupError.
+        """
         point, listings, polls = self.point, 1, 0
         while True:
             search = TimeSearch(self.archive, self.chain)
@@ -176,9 +186,10 @@ class _TimeLookup:
 
     def _unknown(self, bounds: Bounds, bad_files: list[BadFile]) -> ArchiveError:
         """The error for a time that the archive does not cover."""
-        archive, chain, (before, after, _) = self.archive, self.chain, bounds
+        archive, chain = self.archive, self.chain
+        before, after = bounds.before, bounds.after  # the nearest moments that are known, if any
         first, last = before.index if before else 0, after.index if after else chain.head.index
-        for bad in bad_files:
+        for bad in bad_files:  # an unreadable file between the two may have had the time
             if first < bad.file.end.index and bad.file.start.index < last:
                 stretch = self._stretch_to(bad.file.end.index)
                 is_reached = any(one.end.index <= bad.file.start.index for one in stretch.snapshots)

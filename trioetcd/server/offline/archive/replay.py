@@ -54,11 +54,15 @@ _LOG_POSITION = (CONSISTENT_INDEX, TERM, CONF_STATE)
 
 
 class Target(NamedTuple):
-    """Where a replay stops: after the entry at `index`, or after the one that makes `revision`."""
+    """Where a replay stops: after the entry at `index`, or after the one that makes `revision`.
+
+    For a time, the archive only tells that the last entry was one from `same_from` to `index`.
+    These entries change no key.  The replay fails if they change anything else, such as a lease.
+    """
 
     index: int  # type: ignore[assignment]  # hides tuple.index
     revision: int | None = None
-    same_from: int | None = None  # an index from which on the entries must change nothing
+    same_from: int | None = None
 
     def allows(self, snapshot: Position) -> bool:
         """Whether a snapshot certainly has nothing from after the target."""
@@ -136,8 +140,13 @@ class Replay:
             if engine.get(META, CONSISTENT_INDEX) != file.end.index.to_bytes(8, "big"):
                 raise BoltCorrupt("the snapshot's log index does not match its file name")
             conf_state = conf_state_from_json(engine.get(META, CONF_STATE) or b"{}")
-            cluster_id = self._history.cluster_id
-            self.offline = OfflineState(engine, cluster_id, conf_state, *[SHORTEST_TIMEOUT] * 2)
+            self.offline = OfflineState(
+                engine,
+                self._history.cluster_id,
+                conf_state,
+                election_timeout=SHORTEST_TIMEOUT,
+                heartbeat_interval=SHORTEST_TIMEOUT,
+            )
         except BaseException as error:
             engine.close()
             if isinstance(error, SnapshotRefused | BoltCorrupt):
@@ -170,6 +179,7 @@ class Replay:
         total = target.index - start.index
         if not self._entries_left(target):
             return
+        # The data other than keys at `same_from`, once the replay has reached that index.
         earlier = self._beyond_keys() if start.index == target.same_from else None
         for file, header, entries in read_entries(self._archive, self._chain, start, target.index):
             offline.state.leases.min_ttl = header.min_ttl
@@ -191,7 +201,10 @@ class Replay:
             raise UntimedChange(changed, store.revision)
 
     def _entries_left(self, target: Target) -> int:
-        """The number of entries that cannot pass the target: each makes one revision at most."""
+        """How many entries can be applied at once without passing the target, or `same_from`.
+
+        Each entry makes one revision at most.
+        """
         applied = self.offline.rows.applied_index
         same_from = target.same_from or 0
         left = (same_from if applied < same_from else target.index) - applied
@@ -241,7 +254,7 @@ class Replay:
 
     def _verify_stretch(self, stretch: Stretch, report: ArchiveReport) -> None:
         """Replay from each snapshot to the next, and compare the result with that snapshot."""
-        expected = None
+        expected = None  # the result of the replay up to the next snapshot, if it has got there
         self._reached = self._chain.last_point_before(stretch)
         ends = [*(file.end for file in stretch.snapshots[1:]), stretch.end]
         for file, end in zip(stretch.snapshots, ends, strict=False):

@@ -3,7 +3,8 @@
 To trioetcd: the database includes a prefix of the log, and trioetcd applies the rest at startup.
 That needs the membership as of the database's last entry.  Before etcd 3.6 the database's own rows
 may be outdated, so it is computed from a snapshot's v2 store and the log entries after it.  Without
-a v2 store, it is taken from the database.
+a v2 store, it is taken from the database.  (The *v2 store* is the data in the snapshot files of
+those releases: a JSON tree of etcd's old API, in which they keep the members.)
 
 To etcd: the new directory has a snapshot of the applied state, followed by the unapplied entries.
 Entries that the target release would apply differently must precede the snapshot.
@@ -133,7 +134,7 @@ def read_member(disk: Disk, wal: str, snap: str) -> StoppedMember:
                 members, conf_state = _stored_membership(reader, start, applied)
             else:
                 members, conf_state = _membership(base, base.entries[: index - base.position.index])
-        later = Membership(_Unstored(), 0)
+        later = Membership(_Unstored(), 0)  # only follows the cluster's version through the rest
         later.version = members.version
         for entry in recovered.entries[len(applied) :]:
             _check(entry, later)

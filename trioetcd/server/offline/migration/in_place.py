@@ -108,7 +108,10 @@ def _elsewhere(data_dir: str, wal_dir: str) -> str:
 
 
 def _holds_target(disk: Disk, data_dir: str, back: bool) -> bool:
-    """Raises DataDirError if there is no member's database of either kind."""
+    """Whether the directory has the wanted format already, which is etcd's with `back`.
+
+    Raises DataDirError if there is no member's database of either kind.
+    """
     snap = places(data_dir)[0]
     if is_go(disk, data_dir):
         return back
