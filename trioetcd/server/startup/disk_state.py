@@ -3,6 +3,23 @@
 A log's own records show most damage.  A log that was cut at a record, or replaced by an older
 copy, needs a witness: the file `log-end`, the database, or a snapshot file.  If all of these are
 lost, the log is trusted, as in etcd.
+
+`classify` takes the first case that applies:
+
+    the files                                          condition
+    have never been written                            EMPTY
+    do not belong together, as half of a restore       UNUSABLE
+    include no readable log                            LOG_INCOMPLETE
+    include a log that a witness shows to be short     LOG_INCOMPLETE; see `_with_short_log`
+    include an unusable database                       DATABASE_DAMAGED
+    are in order                                       INTACT
+
+The *origin* identifies the history to which the files belong.  Its `seed` is a digest of the data
+with which the cluster began, and its `first` a digest of the first request in the log.  Each is 0
+if it is unknown.  An origin is *settled* if the member has committed a request.
+
+A `Recovered` log has a `position`, which is the snapshot after which its entries begin.  Its field
+`log` has what was read from the segments, and the `position` of that is where the files end.
 """
 
 from collections.abc import Iterator
@@ -27,7 +44,7 @@ from trioetcd.server.healing.identity import Identity
 from trioetcd.server.healing.standing import Standing
 from trioetcd.server.storage.data_directory import Paths
 
-_UNKNOWN = Origin(is_settled=True)
+_UNKNOWN = Origin(is_settled=True)  # of a member that has run, in whichever history
 _RESTORE_BOTH = "restore into an empty directory, and use both its wal and its snap"
 _BEFORE_A_COPY = (
     "before you put a copy back, which gives up the later writes, move member/wal and "
@@ -45,12 +62,12 @@ class DatabaseFacts:
     damage: str
     position: SnapshotMetadata  # of the last applied entry
     members: tuple[Member, ...]
-    seed: int  # see `Origin`; only meaningful before the first request
+    seed: int  # a digest of its data, which is the origin's seed until a request is applied
     has_successor: bool  # a leader's snapshot was received, and is not installed yet
 
     @property
     def is_restored(self) -> bool:
-        """Whether it is as `snapshot restore` has written it."""
+        """Whether it is as `snapshot restore` has written it: with data, before any election."""
         return self.position.term == FIRST_TERM and self.seed != EMPTY
 
 
@@ -64,7 +81,7 @@ class Facts:
     log_error: str  # why that is; with a `log`, damage before the entries that are still needed
     has_log_directory: bool
     log_ids: Identity | None  # as the log's metadata have them
-    first_request: int  # its digest, if the log still has it; see `Origin`
+    first_request: int  # its digest, or 0 if the log does not have it
     newest_snapshot: int  # the index in the newest snapshot file
     identity: Identity | None  # from `member/identity`
     log_end: LogEnd  # from `member/log-end`; the log's beginning without that file
@@ -93,7 +110,9 @@ class DiskState:
     database_fault: str = ""  # why the database is unusable, also where the log is incomplete
     database_advice: str = ""  # what an operator has to know before acting on that fault
     last_entry: tuple[int, int] = (0, 0)  # the term and the index, if the log fits the database
-    is_outgrown: bool = False  # the only listed voter has given way by the rule `outgrown`
+    # The files list this member as the only voter, but it has met the members that its cluster
+    # gained later, and has given up its log for theirs.
+    is_outgrown: bool = False
 
     @property
     def database_problem(self) -> str:
@@ -120,7 +139,15 @@ class DiskState:
     @property
     def standing(self) -> Standing:
         """What the copy of a voter reports to its peers."""
-        return Standing(self.origin, 0, 0, 0, {}, last_entry=self.last_entry, is_copy=True)
+        return Standing(
+            self.origin,
+            commit=0,
+            leader=0,
+            token=0,
+            healed_at={},
+            last_entry=self.last_entry,
+            is_copy=True,
+        )
 
     @property
     def is_alone(self) -> bool:
@@ -131,8 +158,9 @@ class DiskState:
     @property
     def is_replica(self) -> bool:
         """Whether the member has joined as a replica, and has not been promoted."""
-        unlisted = Member(self.member_id, is_learner=True)
-        return next((one for one in self.members if one.id == unlisted.id), unlisted).is_replica
+        listed = next((one for one in self.members if one.id == self.member_id), None)
+        # A member that has not received its own addition is still a learner, so its id decides.
+        return (listed or Member(self.member_id, is_learner=True)).is_replica
 
 
 def classify(facts: Facts | None, settings: NodeSettings) -> DiskState:
@@ -155,17 +183,35 @@ def classify(facts: Facts | None, settings: NodeSettings) -> DiskState:
     )
     if log is None:
         return replace(state, condition=Condition.LOG_INCOMPLETE, problem=facts.log_error)
-    lacking = _entries_lacking(facts, log)
-    if problem := lacking or _shorter_than_recorded(facts, log):
-        members = state.members if database.members else ()  # a cut log may lack additions
-        state = replace(state, condition=Condition.LOG_INCOMPLETE, problem=problem, members=members)
-        fits = not lacking and database.position.term > FIRST_TERM and not _is_foreign(facts, log)
-        if fits and facts.log_end.is_abandonment and state.voters == {state.member_id}:
-            state = replace(state, is_outgrown=True, problem=_OUTGROWN)
-        return _as_earlier_copy(state, log) if fits else state
+    if incomplete := _with_short_log(state, facts, log):
+        return incomplete
     if fault:
         return replace(state, condition=Condition.DATABASE_DAMAGED, problem=fault)
     return replace(state, is_blank=not (log.log.last_index or database.position.index))
+
+
+def _with_short_log(state: DiskState, facts: Facts, log: Recovered) -> DiskState | None:
+    """The state if a witness shows that the readable log has lost its end; otherwise None.
+
+    If only `log-end` shows that, the log and the database may be an *earlier copy* of a running
+    member.  Only such a copy may vote again without a new log, where no leader can send one.  The
+    files count as a copy if the log has the database's last entry, and the database has applied an
+    entry of an elected leader, and is of the log's cluster.
+
+    A member that gives up its log records that in `log-end`, as an *abandonment*.  For an only
+    voter, that shows that it has met later members, so it must not continue alone.
+    """
+    database, lacking = facts.database, _entries_lacking(facts, log)
+    problem = lacking or _shorter_than_recorded(facts, log)
+    if not problem:
+        return None
+    members = state.members if database.members else ()  # a cut log may lack additions
+    state = replace(state, condition=Condition.LOG_INCOMPLETE, problem=problem, members=members)
+    if lacking or database.position.term <= FIRST_TERM or _is_foreign(facts, log):
+        return state
+    if facts.log_end.is_abandonment and state.voters == {state.member_id}:
+        state = replace(state, is_outgrown=True, problem=_OUTGROWN)
+    return _as_earlier_copy(state, log)
 
 
 def _as_earlier_copy(state: DiskState, log: Recovered) -> DiskState:
@@ -186,7 +232,8 @@ def _as_earlier_copy(state: DiskState, log: Recovered) -> DiskState:
 def _has_leftovers(facts: Facts) -> bool:
     """Whether `identity` and `log-end` remain from a log and a database that were replaced."""
     recorded = 0 if facts.identity is None else facts.identity.origin.first
-    is_other_history = recorded > FORGOTTEN and facts.first_request not in (0, recorded)
+    is_known = recorded not in (0, FORGOTTEN)  # FORGOTTEN: no member had the first request any more
+    is_other_history = is_known and facts.first_request not in (0, recorded)
     return is_other_history or _is_new_restore(facts)
 
 
@@ -202,7 +249,7 @@ def _mismatch(facts: Facts, settings: NodeSettings) -> str:
 
     Recovering one half of a restore from a peer would undo the restore.
     """
-    paths, database, stored, ids = facts.paths, facts.database, facts.identity, facts.log_ids
+    paths, database, file_ids, log_ids = facts.paths, facts.database, facts.identity, facts.log_ids
     if settings.wal_dir and not facts.has_log_directory:
         if database.is_restored:
             return (
@@ -213,34 +260,43 @@ def _mismatch(facts: Facts, settings: NodeSettings) -> str:
             f"{facts.log_error}: check --wal-dir and that its disk is mounted; if the log is lost, "
             "create that directory, and the member gets a new log from its cluster"
         )
-    is_at_log_start = facts.log is not None and facts.log.position[:2] == database.position[:2]
+    is_at_log_start = facts.log is not None and _is_same_entry(
+        facts.log.position, database.position
+    )
     if _is_new_restore(facts) and not is_at_log_start:
         lack = database.damage or f"{paths.snap} lacks its database"
         return f"{paths.wal} holds the log of a restore, but {lack}: {_RESTORE_BOTH}"
-    is_same_restore = is_at_log_start and (not stored or stored.origin.seed in (0, database.seed))
+    began_with_other_data = file_ids and file_ids.origin.seed not in (0, database.seed)
+    is_same_restore = is_at_log_start and not began_with_other_data
     if database.is_restored and not (is_same_restore or database.has_successor):
         return (
             f"{paths.snap} holds a restored database, but {paths.wal} does not hold the log of "
             f"that restore: {_RESTORE_BOTH}, and give the restore the member's --wal-dir, if any"
         )
     names = {member.id: member.name for member in database.members}
-    is_other_log = stored and ids and stored.metadata != ids.metadata
-    if stored and is_other_log and names.get(stored.member_id) == settings.name:
+    is_other_log = file_ids and log_ids and file_ids.metadata != log_ids.metadata
+    if file_ids and is_other_log and names.get(file_ids.member_id) == settings.name:
         return (
-            f"{paths.wal} holds the log of {ids}, but {paths.member} the data of {stored}: check "
-            "--wal-dir, or move the wrong log's files away"
+            f"{paths.wal} holds the log of {log_ids}, but {paths.member} the data of {file_ids}: "
+            "check --wal-dir, or move the wrong log's files away"
         )
     return ""
 
 
+def _is_same_entry(one: SnapshotMetadata, other: SnapshotMetadata) -> bool:
+    return (one.index, one.term) == (other.index, other.term)
+
+
 def _identity(facts: Facts) -> Identity | None:
     """The ids of the log, or else those of the file if the database does not contradict them."""
-    stored, listed = facts.identity, [member.id for member in facts.database.members]
+    file_ids, listed = facts.identity, [member.id for member in facts.database.members]
     if facts.log_ids is not None:
-        return stored if stored and stored.metadata == facts.log_ids.metadata else facts.log_ids
-    if stored is None or not stored.member_id:  # see `peers_with_data.py`
+        return (
+            file_ids if file_ids and file_ids.metadata == facts.log_ids.metadata else facts.log_ids
+        )
+    if file_ids is None or not file_ids.member_id:  # a member without data saves only evidence
         return None
-    return stored if not listed or stored.member_id in listed else None
+    return file_ids if not listed or file_ids.member_id in listed else None
 
 
 def _origin(facts: Facts, identity: Identity | None) -> Origin:
@@ -253,6 +309,7 @@ def _origin(facts: Facts, identity: Identity | None) -> Origin:
 
 
 def _shorter_than_recorded(facts: Facts, log: Recovered) -> str:
+    """Compare where the log's files end with how far `log-end` says that they were synced."""
     recorded, reached = facts.log_end, log.log.position
     if recorded.sequence > reached.sequence:
         return (
@@ -309,7 +366,10 @@ def _database_fault(facts: Facts) -> tuple[str, str]:
 
 
 def _is_foreign(facts: Facts, log: Recovered) -> bool:
-    """Whether the database names none of the members that the log does."""
+    """Whether the database names none of the members that the log does.
+
+    That proves nothing if the data of applied entries were `omitted` when the log was read.
+    """
     in_database = set(Configuration.of(facts.database.position.conf_state).members)
     in_log = {change.node_id for _, change, _ in _changes(log)}
     in_log.update(Configuration.of(log.position.conf_state).members)

@@ -47,7 +47,9 @@ class Entrance:
         is_copy: bool,
     ) -> None:
         """`join_request` has just added the member, which the leader must then reach within
-        `contact_seconds`.  For `has_joined` see `record_join`.
+        `contact_seconds`.  `has_joined` says that it has had itself added, at any startup, as a
+        learner whose id does not show that it is to promote itself.  With `is_copy`, it starts on
+        an earlier copy of its files.
         """
         self._node = node
         self._settings = settings
@@ -73,7 +75,8 @@ class Entrance:
         node = self._node
         async with move_on_when(node.stopped):
             if self._is_copy and self._settings._has_peers:
-                await trio.sleep(LISTEN_SECONDS)  # for later members; see the rule `outgrown`
+                # Members that were added after the copy get the time to connect, and to stop it.
+                await trio.sleep(LISTEN_SECONDS)
             await self._gate.until_undamaged()
             await node.defragment_at_start()
             if self._settings.check_initially:
@@ -106,6 +109,7 @@ class Entrance:
         return not scope.cancelled_caught
 
     async def _limit_refusals(self, scope: trio.CancelScope) -> None:
+        """Cancel the scope once the gate has refused clients for a request timeout on end."""
         while True:
             give_up_at = min(scope.deadline, trio.current_time() + self._settings.request_timeout)
             scope.deadline = give_up_at if self._gate.is_refusing else math.inf

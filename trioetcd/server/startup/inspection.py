@@ -115,4 +115,12 @@ def replica_standing(identity: Identity, origin: Origin, facts: Facts, disk: Dis
     if log is not None:
         entries.commit_to(max(log.hard_state.commit, min(applied.index, entries.last_index)))
     last = RequestDigests(entries, identity, disk, facts.paths.wal, InlineExecutor()).last()
-    return Standing(origin, entries.committed, 0, 0, {}, is_replica=True, last_request=last)
+    return Standing(
+        origin,
+        entries.committed,
+        leader=0,
+        token=0,
+        healed_at={},
+        is_replica=True,
+        last_request=last,
+    )

@@ -253,6 +253,10 @@ class JoinRequest:
             raise _Obstacle(why, self._timeouts.join_progress) from error
 
     async def _add_self(self) -> Identity:
+        """Remove the members that this one replaces, which are `leaving`, and add this one.
+
+        A removal cannot be undone, so all checks come before it.
+        """
         view = await _list_members(self._client, linearizable=True)
         cluster_id, members, is_replica = view.cluster_id, view.members, self._settings.replica
         if members != self._members:

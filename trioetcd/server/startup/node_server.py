@@ -3,6 +3,17 @@
 Other members and monitoring are served from the start.  If probes at `--listen-metrics-urls` had
 to wait for a leader, an orchestrator would restart members again and again, and no leader could
 ever be elected.
+
+The sockets stay bound throughout, while what serves them changes with the phase of the startup:
+
+    phase                          peer URLs      metrics URLs      client URLs
+    reading the data directory     nothing        a thread          calls wait
+    asking the peers, if needed    the lobby      a thread          calls wait
+    entering the cluster           the member     the member        calls wait
+    serving                        the member     the member        the member
+
+The thread, and a client port that is asked for its health, respond that the member is starting, and
+what it waits for.  The thread is needed because reading the data blocks the event loop.
 """
 
 import datetime
@@ -64,13 +75,13 @@ class _Places:
 
     peers: list[Bound]
     clients: list[Bound]
-    pages: list[Bound]
+    client_http: list[Bound]  # of `--listen-client-http-urls`
     metrics: list[Bound]
 
 
 @dataclass(frozen=True)
 class _Certificates:
-    """The certificates of a member; None: it has none there."""
+    """The TLS with which a member serves clients, if any, and talks to its peers."""
 
     clients: ServerTLS | None
     peers: PeerTLS
@@ -86,26 +97,27 @@ async def serve_node(
         StartError: a port is in use, a certificate is unreadable, or the storage is not usable.
     """
     listen, tls, settings = config.listen, _read_certificates(config, log), _with_tokens(config)
-    _look_at_certificates(config, log, is_new=is_new)
+    _check_certificates(config, log, is_new=is_new)
     network = RealNetwork(listen.reuse_port, reuse_address=True)
     hooks = StartupHooks(built=spare_collector)
-    starting = partial(starting_page, lambda: hooks.why_waiting())
-    explaining = Answers(Registry(), starting, listen.limits, listen.keep_alive, time.time, 0.0)
-    origins = explaining.registry.origins = Origins(config.http.cors)
+    origins = Origins(config.http.cors)
+    # `start_node` replaces `why_waiting` at each step, so it is looked up for each request.
+    while_starting = _answers_while_starting(listen, origins, lambda: hooks.why_waiting())
     async with (
         _listening(network, listen) as places,
-        AsyncExitStack() as probes,
+        AsyncExitStack() as metrics_thread,
         outer_nursery() as nursery,
     ):
         if places.metrics:
-            probe_ports = partial(_ports_on_copies, places.metrics, explaining, tls.clients, log)
-            probes.enter_context(serving_on_thread(probe_ports))
+            make_ports = partial(_ports_on_copies, places.metrics, while_starting, tls.clients, log)
+            metrics_thread.enter_context(serving_on_thread(make_ports))
         for url in listen.metrics_urls:
             log.info("serving metrics", address=url)
-        client_ports = _ClientPorts(places, explaining, tls.clients, log)
+        client_ports = _ClientPorts(places, while_starting, tls.clients, log)
         await nursery.start(client_ports.group.run)
-        hooks.serve_early = partial(_serve_early, listen, origins, places, tls, log, probes)
+        # `start_node` calls these when the second and the third phase begin.
         hooks.serve_lobby = partial(_serve_lobby, places, tls, log)
+        hooks.serve_early = partial(_serve_early, listen, origins, places, tls, log, metrics_thread)
         databases = real_databases(settings, log)
         async with (
             real_seams(settings, network, tls.peers.client, NodeSeams()) as seams,
@@ -119,6 +131,15 @@ async def serve_node(
             free_memory = partial(return_freed_memory, node.registry.backlogs)
             async with background_tasks(announce, free_memory):
                 yield node
+
+
+def _answers_while_starting(
+    listen: ListenSettings, origins: Origins, why_waiting: Callable[[], str]
+) -> Answers:
+    registry = Registry()
+    registry.origins = origins
+    web = partial(starting_page, why_waiting)
+    return Answers(registry, web, listen.limits, listen.keep_alive, time.time, drain=0.0)
 
 
 def _ports_on_copies(
@@ -140,10 +161,10 @@ async def _listening(network: RealNetwork, listen: ListenSettings) -> AsyncItera
     async with (
         bound(network, listen.peer_urls) as peers,
         bound(network, listen.client_urls) as clients,
-        bound(network, listen.client_http_urls) as pages,
+        bound(network, listen.client_http_urls) as client_http,
         bound(network, listen.metrics_urls) as metrics,
     ):
-        yield _Places(peers, clients, pages, metrics)
+        yield _Places(peers, clients, client_http, metrics)
 
 
 def _serve_lobby(
@@ -158,16 +179,22 @@ async def _serve_early(
     places: _Places,
     tls: _Certificates,
     log: Log,
-    probes: AsyncExitStack,
+    metrics_thread: AsyncExitStack,
     node: RunningNode,
     nursery: trio.Nursery,
 ) -> None:
     """Serve other members and monitoring, before this member has joined its cluster."""
-    await probes.aclose()
+    await metrics_thread.aclose()  # stops the thread, whose sockets the member serves from here on
     node.registry.origins = origins
-    pages, clock = node.web.monitoring().handle, node.parts.seams.unix_seconds
-    how = (listen.limits, listen.keep_alive, clock, 0.0)
-    for_metrics = Answers(node.registry.without_methods(), pages, *how, roster=node.services.roster)
+    for_metrics = Answers(
+        node.registry.without_methods(),
+        node.web.monitoring().handle,
+        listen.limits,
+        listen.keep_alive,
+        node.parts.seams.unix_seconds,
+        drain=0.0,
+        roster=node.services.roster,
+    )
     await start_peer_ports(
         node.parts, node.services, node.transport, places.peers, tls.peers.server
     )
@@ -180,10 +207,11 @@ class _ClientPorts:
     """The ports for clients.  They run during the startup, too; see `waiting_port.py`."""
 
     def __init__(
-        self, places: _Places, explaining: Answers, tls: ServerTLS | None, log: Log
+        self, places: _Places, while_starting: Answers, tls: ServerTLS | None, log: Log
     ) -> None:
-        explain = protocols_of(explaining, log).http1
-        self._clients, self._pages = WaitingProtocols(explain), WaitingProtocols(explain)
+        report_health = protocols_of(while_starting, log).http1
+        self._clients = WaitingProtocols(report_health)
+        self._client_http = WaitingProtocols(report_health)
         self._log, self._tls = log, tls
         ports = [
             Port(
@@ -193,15 +221,18 @@ class _ClientPorts:
                 tls_at(group, tls),
                 also_plain=group.is_plain,
             )
-            for groups, waiting in ((places.clients, self._clients), (places.pages, self._pages))
+            for groups, waiting in (
+                (places.clients, self._clients),
+                (places.client_http, self._client_http),
+            )
             for group in groups
         ]
         self.group = PortGroup(ports)
 
     def open(self, config: ServerConfig, node: RunningNode) -> None:
-        for_clients, for_pages = _client_answers(config, node)
+        for_clients, for_client_http = _client_answers(config, node)
         self._clients.open(protocols_of(for_clients, self._log, self._tls))
-        self._pages.open(protocols_of(for_pages, self._log, self._tls))
+        self._client_http.open(protocols_of(for_client_http, self._log, self._tls))
         node.transport.adopt("client-port", self.group)
 
 
@@ -216,15 +247,18 @@ def _client_answers(config: ServerConfig, node: RunningNode) -> tuple[Answers, A
         hosts=config.http.host_whitelist,
         is_common_name_user=lambda: config.node.client_cert_auth and node.parts.auth.enabled,
     )
-    endpoints = not_found if listen.client_http_urls else access.handle
-    refuse_body = plain_refusal if listen.client_http_urls else access.refuse_body
-    how = (listen.limits, listen.keep_alive, node.parts.seams.unix_seconds)
-    roster, no_methods = node.services.roster, node.registry.without_methods()
-    for_clients = Answers(node.registry, endpoints, *how, refuse_body=refuse_body, roster=roster)
-    for_pages = Answers(
-        no_methods, access.handle, *how, refuse_body=access.refuse_body, roster=roster
+    grpc_and_http = Answers(
+        node.registry,
+        access.handle,
+        listen.limits,
+        listen.keep_alive,
+        node.parts.seams.unix_seconds,
+        refuse_body=access.refuse_body,
+        roster=node.services.roster,
     )
-    return for_clients, for_pages
+    only_grpc = replace(grpc_and_http, web=not_found, refuse_body=plain_refusal)
+    only_http = replace(grpc_and_http, registry=node.registry.without_methods())
+    return (only_grpc if listen.client_http_urls else grpc_and_http), only_http
 
 
 def _with_tokens(config: ServerConfig) -> NodeSettings:
@@ -264,18 +298,21 @@ async def _announce(
 
 
 def _read_certificates(config: ServerConfig, log: Log) -> _Certificates:
-    """Read the member's certificates, and warn of their flaws.  Raises StartError."""
+    """Load the member's certificates, or make them for `--auto-tls`.  Raises StartError."""
     listen = config.listen
     root = config.node.data_dir or Path()
     deprecations = DeprecationLog(log)
-    clients = _tls(
+    for_clients = _server_tls(
         listen.client_tls, listen.client_auto_tls, root, "client", listen, log, deprecations
     )
-    peers = _tls(listen.peer_tls, listen.peer_auto_tls, root, "peer", listen, log, deprecations)
-    return _Certificates(clients, PeerTLS(peers, _client_tls(listen, peers, log, deprecations)))
+    for_peers = _server_tls(
+        listen.peer_tls, listen.peer_auto_tls, root, "peer", listen, log, deprecations
+    )
+    dialing = _peer_dialing_tls(listen, for_peers, log, deprecations)
+    return _Certificates(for_clients, PeerTLS(for_peers, dialing))
 
 
-def _client_tls(
+def _peer_dialing_tls(
     listen: ListenSettings, server: ServerTLS | None, log: Log, deprecations: DeprecationLog
 ) -> ClientTLS | None:
     """For links to other members: with this member's certificate, trusting the peers' CA.
@@ -292,7 +329,7 @@ def _client_tls(
         raise StartError(str(error)) from error
 
 
-def _tls(
+def _server_tls(
     settings: TLSSettings,
     auto: bool,
     root: Path,
@@ -321,8 +358,12 @@ def _tls(
         raise StartError(str(error)) from error
 
 
-def _look_at_certificates(config: ServerConfig, log: Log, *, is_new: bool) -> None:
-    """Raises StartError."""
+def _check_certificates(config: ServerConfig, log: Log, *, is_new: bool) -> None:
+    """Warn of certificates that clients or other members would probably refuse.
+
+    Raises:
+        StartError: one is unreadable, or a new member would join with one that is refused.
+    """
     if config.listen.client_tls.cert_file or config.listen.peer_tls.cert_file:
         # Imported on demand: slow to load.
         from trioetcd.server.config.certificate_check import warn_of_certificates

@@ -31,7 +31,7 @@ class Response:
     view: ClusterView | None = None
     error: str = ""  # why there is no view
     is_final: bool = False  # repeating the request would not change the error
-    check: CallerCheck | None = None  # if this member has introduced itself; see `Planner._ask`
+    check: CallerCheck | None = None  # the peer's check, if this member has introduced itself
     standing: Standing | None = None  # if the peer has accepted this member then
     last_view: ClusterView | None = None  # from this URL, even if it is down now
     # The member has a history, but no leader.  Only a member that could bootstrap asks that.

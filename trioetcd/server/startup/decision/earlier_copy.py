@@ -76,6 +76,7 @@ def why_copy_waits(disk: DiskState, survey: Survey) -> str:
             "log: restart that member with an empty data directory to give those writes up, or "
             "save them with `trioetcd util salvage` and restore the result"
         )
+    # Those that resume: intact logs first, and then the latest copies.  The id breaks a tie.
     usable.sort(key=lambda one: (not logs[one].is_copy, logs[one].last_entry, one), reverse=True)
     return "" if disk.member_id in usable[:majority] else _ELECTION
 
@@ -106,8 +107,8 @@ def _obstacle(peer: Member, disk: DiskState, survey: Survey) -> str:
 
 
 def _has_log(standing: Standing, disk: DiskState) -> bool:
-    """Whether a member has a usable log of this cluster.  A `token` asks a leader for a new log."""
-    return not standing.token and relation(disk.origin, standing.origin) is Relation.SAME
+    """Whether a member has a usable log of this cluster."""
+    return not standing.abstains and relation(disk.origin, standing.origin) is Relation.SAME
 
 
 def _reported(survey: Survey) -> dict[NodeID, Standing]:
