@@ -22,8 +22,8 @@ from trioetcd.actors.kernel import InlineExecutor
 from trioetcd.actors.wal.disk import Space
 from trioetcd.server.api.roster.connections import Caller, Roster
 from trioetcd.server.metrics.disk_probe import DiskProbe
-from trioetcd.server.node.ports import Transport
 from trioetcd.server.node.seams import Seams
+from trioetcd.server.node.transport import Transport
 from trioetcd.server.peer.protocol import Objection
 from trioetcd.server.storage.disk_meter import DiskMeter
 from trioetcd.server.storage.disk_policy import Usage

@@ -20,8 +20,9 @@ from trioetcd.server.errors import StartError
 from trioetcd.server.node.components import Components
 from trioetcd.server.node.duties.founders import LOOK_SECONDS, OtherClusters
 from trioetcd.server.node.listening import Bound, bound
-from trioetcd.server.node.ports import Answers, PeerTLS, Transport, ports_at
+from trioetcd.server.node.ports import Answers, PeerTLS, ports_at
 from trioetcd.server.node.services import Services
+from trioetcd.server.node.transport import Transport
 from trioetcd.server.peer.direct_calls import NoResponse
 from trioetcd.wire.errors import NoAnswer, OtherHistory
 from trioetcd.wire.http2.limits import KeepAlive, Limits

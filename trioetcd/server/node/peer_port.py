@@ -13,11 +13,11 @@ from trioetcd.server.node.ports import (
     PEER_KEEP_ALIVE,
     PEER_LIMITS,
     Answers,
-    Transport,
     ports_at,
     tunnel_ports,
 )
 from trioetcd.server.node.services import Services
+from trioetcd.server.node.transport import Transport
 from trioetcd.wire.errors import MemberDiffers
 from trioetcd.wire.http import HTTPRequest, HTTPResponse
 from trioetcd.wire.tls.factory import ServerTLS

@@ -27,12 +27,10 @@ from trioetcd.server.node.duties.founders import NEW_FOUNDERS, is_last_founder, 
 from trioetcd.server.node.embedded_node import (
     open_node_client,
 )
-from trioetcd.server.node.ports import (
-    Transport,
-)
 from trioetcd.server.node.publication import Publisher
 from trioetcd.server.node.root_user import RootSetup
 from trioetcd.server.node.services import Services
+from trioetcd.server.node.transport import Transport
 from trioetcd.server.node.tree import build_tree
 from trioetcd.server.peer.links import FAREWELL_TIMEOUTS
 from trioetcd.server.peer.protocol import ForcedOut, Removed

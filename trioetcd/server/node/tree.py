@@ -32,7 +32,7 @@
     │  ├─ gate              Gate                 refuses calls that the member cannot serve
     │  ├─ audit             Audit                writes the audit log
     │  └─ tracing           Tracing              exports spans
-    └─ transport            one_for_one, no restarts: gRPC and HTTP ports (`ports.py`)
+    └─ transport            one_for_one, no restarts: gRPC and HTTP ports (`transport.py`)
        ├─ peer-port         PortGroup            serves other members
        ├─ metrics-port      PortGroup            serves metrics and health checks
        └─ client-port       PortGroup            serves clients

@@ -41,7 +41,6 @@ from trioetcd.server.node.peer_port import start_peer_ports
 from trioetcd.server.node.ports import (
     Answers,
     PeerTLS,
-    PortGroup,
     ports_at,
     protocols_of,
     running,
@@ -49,6 +48,7 @@ from trioetcd.server.node.ports import (
 )
 from trioetcd.server.node.running_node import RunningNode
 from trioetcd.server.node.seams import NodeSeams, real_databases, real_seams
+from trioetcd.server.node.transport import PortGroup
 from trioetcd.server.startup.start import StartupHooks, start_node
 from trioetcd.server.startup.waiting_port import WaitingProtocols
 from trioetcd.wire.grpc.server.service import Registry
