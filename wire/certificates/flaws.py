@@ -16,7 +16,12 @@ from cryptography.hazmat.primitives.asymmetric import rsa
 from trioetcd.wire.certificates.asn1 import Malformed
 from trioetcd.wire.certificates.certificate import DIGITAL_SIGNATURE, Certificate
 from trioetcd.wire.certificates.names import OwnerNames, printable
-from trioetcd.wire.certificates.verification import MIN_RSA_BITS, Purpose, deprecations_of
+from trioetcd.wire.certificates.verification import (
+    MIN_RSA_BITS,
+    Purpose,
+    deprecations_of,
+    weaknesses_of,
+)
 
 OPENSSL_MIN_RSA_BITS = 2048
 USAGE_NAMES = {Purpose.SERVER: "serverAuth", Purpose.CLIENT: "clientAuth"}
@@ -51,6 +56,8 @@ def flaws_for(certificate: Certificate, purpose: Purpose, now: datetime.datetime
         yield Flaw("extendedKeyUsage", f"lacks {USAGE_NAMES[purpose]}")
     if purpose is Purpose.SERVER:
         yield from _server_flaws(certificate)
+    if weakness := weakness_of(certificate):
+        yield Flaw("the certificate", weakness)
     yield from _key_flaws(certificate)
 
 
@@ -75,12 +82,22 @@ def _key_flaws(certificate: Certificate) -> Iterator[Flaw]:
         yield Flaw("the RSA key", f"has {key.key_size} bits: {limit}", is_fatal=False)
 
 
+def weakness_of(certificate: Certificate, *, is_root: bool = False) -> str:
+    """Return the words after a certificate's name if it could be forged; usually empty."""
+    with suppress(Malformed):
+        if found := weaknesses_of(certificate, is_root=is_root or certificate.is_self_issued):
+            return f"is too weak, and is rejected: {' and '.join(found)}"
+    return ""
+
+
 def deprecation_warning(certificate: Certificate, *, is_root: bool = False) -> str:
-    """Return why etcd 3.6 rejects a certificate that is accepted here; empty if it does not."""
+    """Return why etcd 3.6 rejects a certificate that 3.5 accepts; empty if it does not."""
     with suppress(Malformed):
         found = deprecations_of(certificate, is_root=is_root or certificate.is_self_issued)
         if found:
-            return f"{' and '.join(one.reason for one in found)}, which etcd 3.6 rejects"
+            is_weak = weakness_of(certificate, is_root=is_root)
+            who = "trioetcd and etcd 3.6 reject" if is_weak else "etcd 3.6 rejects"
+            return f"{' and '.join(one.reason for one in found)}, which {who}"
     return ""
 
 

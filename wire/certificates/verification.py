@@ -1,7 +1,8 @@
 """Validates certificate chains by the rules of Go's crypto/x509, as etcd does.
 
 A chain is accepted if etcd 3.6 accepts it.  So that existing clusters keep working, a chain that
-only etcd 3.5 accepts is accepted too, with warnings; name constraints always follow 3.6.
+only etcd 3.5 accepts is accepted too, with warnings, unless it could be forged or violates a name
+constraint by the rules of 3.6.
 Pure: callers pass the time.
 Source: Go crypto/x509 (Certificate.Verify, CheckSignatureFrom); RFC 5280 §6.1.
 """
@@ -26,6 +27,7 @@ MIN_RSA_BITS, MAX_RSA_BITS = 1024, 8192  # in etcd 3.6
 UNKNOWN_AUTHORITY = "x509: certificate signed by unknown authority"
 EXPIRED = "x509: certificate has expired or is not yet valid"
 WRONG_USAGE = "x509: certificate specifies an incompatible key usage"
+TOO_WEAK = "x509: certificate is too weak"
 _ANY_USAGE = "2.5.29.37.0"
 
 type Chain = list[Certificate]  # the leaf first; each certificate is signed by the next
@@ -41,6 +43,10 @@ class UnknownAuthority(CertificateRejected):
 
 class Expired(CertificateRejected):
     """The certificate, or one of its issuers, has expired or is not valid yet."""
+
+
+class TooWeak(CertificateRejected):
+    """The certificate, or one of its issuers, could be forged."""
 
 
 class Purpose(Enum):
@@ -111,8 +117,8 @@ def verify_chain(
     return _ChainSearch(sent, roots, now).best_chain(purpose, host)
 
 
-def deprecations_of(certificate: Certificate, *, is_root: bool) -> list[Deprecation]:
-    """List why etcd 3.6 rejects a certificate that 3.5 accepts.  Raises Malformed.
+def weaknesses_of(certificate: Certificate, *, is_root: bool) -> list[str]:
+    """List why a certificate could be forged, and is therefore rejected.  Raises Malformed.
 
     A root's own signature is never verified, so its algorithm does not matter.
     """
@@ -120,7 +126,15 @@ def deprecations_of(certificate: Certificate, *, is_root: bool) -> list[Deprecat
     algorithm, key = certificate.signature_algorithm, certificate.public_key
     if not is_root and algorithm is not None and isinstance(algorithm.hash, hashes.SHA1):
         reasons.append("the signature is made with SHA-1")
-    if isinstance(key, rsa.RSAPublicKey) and not MIN_RSA_BITS <= key.key_size <= MAX_RSA_BITS:
+    if isinstance(key, rsa.RSAPublicKey) and key.key_size < MIN_RSA_BITS:
+        reasons.append(f"the RSA key has {key.key_size} bits")
+    return reasons
+
+
+def deprecations_of(certificate: Certificate, *, is_root: bool) -> list[Deprecation]:
+    """List why etcd 3.6 rejects a certificate that 3.5 accepts.  Raises Malformed."""
+    reasons, key = weaknesses_of(certificate, is_root=is_root), certificate.public_key
+    if isinstance(key, rsa.RSAPublicKey) and key.key_size > MAX_RSA_BITS:
         reasons.append(f"the RSA key has {key.key_size} bits")
     return [Deprecation(certificate, reason) for reason in reasons] + _bad_encodings(certificate)
 
@@ -228,8 +242,11 @@ def _validate(chain: Chain, sent: Chain, purpose: Purpose, host: str | None) -> 
         if extensions.unhandled_critical:
             oid = extensions.unhandled_critical[0]
             raise CertificateRejected(f"x509: unhandled critical extension {oid}")
+        is_root = depth == len(chain) - 1
+        if weaknesses := weaknesses_of(certificate, is_root=is_root):
+            raise TooWeak(f"{TOO_WEAK}: {certificate.display_name}: {' and '.join(weaknesses)}")
         if depth:
-            _check_issuer(certificate, depth - 1, is_root=depth == len(chain) - 1)
+            _check_issuer(certificate, depth - 1, is_root=is_root)
         if extensions.alt_names is not None:
             _check_names(extensions.alt_names, chain[depth + 1 :])
         # A CA's extended key usage limits what it signs.  The leaf's plain key usage is ignored.

@@ -66,13 +66,28 @@ def test_keys_are_for_their_owner_alone_and_nothing_is_overwritten(certs):
 def test_check_warns_of_a_certificate_that_etcd_36_rejects(run, tmp_path):
     """The files have empty lines, as if pasted, and a name that `cryptography` cannot parse."""
     ca = forge.authority(forge.distinguished_name(forge.attribute(forge.CN, "*", forge.PRINTABLE)))
-    for name, one in (("ca", ca), ("old", forge.make("old", ca, forge.names(), digest="SHA1"))):
+    for name, one in (("ca", ca), ("old", forge.make("old", ca, forge.names(), serial=-1))):
         (tmp_path / f"{name}.pem").write_bytes(one.pem.replace(b"\n", b"\n\n"))
     for arguments in (["--dir", tmp_path], [tmp_path / "ca.pem", tmp_path / "old.pem"]):
         done = run("certs", "check", *arguments)
         assert done.status == 0
         [warning] = [line for line in done.out.splitlines() if line.startswith("warning: ")]
-        assert warning.endswith("old: the signature is made with SHA-1, which etcd 3.6 rejects")
+        assert warning.endswith("old: the serial number is negative, which etcd 3.6 rejects")
+
+
+@pytest.mark.parametrize("weakness", [{"digest": "SHA1"}, {"key": "RSA-768"}])
+def test_check_fails_for_a_weak_certificate_until_it_is_renewed(run, tmp_path, weakness):
+    ca = forge.authority("ca", ends=900 * forge.DAY)
+    old = forge.make("old", ca, forge.names(), forge.BOTH, ends=90 * forge.DAY, **weakness)
+    for name, one in (("ca", ca), ("old", old)):
+        (tmp_path / f"{name}.pem").write_bytes(one.pem)
+        (tmp_path / f"{name}-key.pem").write_bytes(forge.key_pem(one.key))
+    checks = ["--dir", tmp_path], [tmp_path / "ca.pem", tmp_path / "old.pem"]
+    failed = [run("certs", "check", *arguments) for arguments in checks]
+    assert [(one.status, "is too weak" in one.err) for one in failed] == [(1, True)] * 2
+    assert f"trioetcd util certs renew old --rekey --dir {tmp_path}" in failed[0].err
+    assert run("certs", "renew", "old", "--rekey", "--dir", tmp_path).status == 0
+    assert [run("certs", "check", *arguments).status for arguments in checks] == [0, 0]
 
 
 @pytest.mark.slow

@@ -97,6 +97,11 @@ def below(*extensions: bytes, own=(HERE,), above=(), name="leaf", **options: obj
     return sample
 
 
+def of_a_trusted_weak_intermediate() -> Sample:
+    middle = ca(ca(), digest="SHA1")
+    return Sample(make("leaf", middle, HERE).with_others(middle), [middle])
+
+
 def constrained(permitted=(), excluded=(), also=()):
     """For this machine and the names `also`, below a CA with name constraints."""
     own = [names("localhost", "127.0.0.1", *also)]
@@ -205,22 +210,25 @@ USAGES = [
     Case("Netscape's type: server", leaf(f.extension("2.16.840.1.113730.1.1", b"\3\2\6\x40"))),
 ]
 KEYS = [
-    Case("RSA, 768 bits", leaf(key="RSA-768"), only="3.5"),
+    hole("RSA, 768 bits", leaf(key="RSA-768")),
     Case("RSA, 1,024 bits", leaf(key="RSA-1024")),
     Case("P-384", leaf(key="P-384")),
     Case("P-521", leaf(key="P-521")),
     Case("Ed25519", leaf(key="Ed25519")),
     rejected("Ed448", leaf(key="Ed448")),
     rejected("a compressed point", leaf(compressed=True)),
-    Case("a root of RSA, 768 bits", root(CA, key="RSA-768"), only="3.5"),
+    hole("a root of RSA, 768 bits", root(CA, key="RSA-768")),
+    hole("an intermediate of RSA, 768 bits", below(key="RSA-768")),
     Case("a root of RSA, 1,024 bits", root(CA, key="RSA-1024")),
     Case("a root of P-224", root(CA, key="P-224")),
     Case("a root of Ed25519", root(CA, key="Ed25519")),
     rejected("a root of Ed448", root(CA, key="Ed448")),
     rejected("an intermediate of secp256k1", below(key="secp256k1")),
     rejected("an intermediate of brainpool", below(key="brainpool")),
-    Case("signed with SHA-1", leaf(digest="SHA1"), only="3.5"),
-    Case("an intermediate signed with SHA-1", below(digest="SHA1"), only="3.5"),
+    hole("signed with SHA-1", leaf(digest="SHA1")),
+    hole("signed with SHA-1 and RSA", leaf(digest="SHA1", root_key="RSA-2048")),
+    hole("an intermediate signed with SHA-1", below(digest="SHA1")),
+    Case("a trusted intermediate signed with SHA-1", of_a_trusted_weak_intermediate),
     Case("a root signed with SHA-1", root(CA, digest="SHA1")),
     rejected("signed with SHA-224", leaf(digest="SHA224")),
     Case("signed with RSASSA-PSS", leaf(root_key="RSA-2048", salt=32)),

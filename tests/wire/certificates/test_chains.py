@@ -131,6 +131,8 @@ def test_a_ca_may_sign_its_own_next_key_and_each_signature_counts_once(monkeypat
         (root(CA, compressed=True), "compressed"),
         (leaf(f.extension("1.2.3", f.NULL, True)), "1.2.3"),
         (leaf(san=f.names("ü")), "ASCII"),
+        (leaf(key="RSA-768"), "too weak: leaf: the RSA key has 768 bits"),
+        (below(digest="SHA1"), r"too weak: CA \d+: the signature is made with SHA-1"),
         (of_a_leaf, "no CA"),
         (of_a_namesake, "unknown authority"),
         (below(f.name_constraints(["b"]), own=[f.names("A.org")]), "A.org"),

@@ -413,7 +413,8 @@ def test_the_sizes_of_rsa_keys_that_etcd_36_and_openssl_reject(bits):
     certificate = leaf()
     certificate.key_info = rsa_info(2**bits - 1)
     assert bool(deprecation_warning(certificate)) == (bits in (1023, 8193))
-    assert any(flaws_for(certificate, Purpose.CLIENT, f.NOW)) == (bits in (1024, 2047))
+    flaws = [one.is_fatal for one in flaws_for(certificate, Purpose.CLIENT, f.NOW)]
+    assert flaws == {1023: [True], 1024: [False], 2047: [False]}.get(bits, [])
 
 
 def test_only_the_signature_of_a_root_is_exempt_from_deprecation():

@@ -52,14 +52,13 @@ def test_inspection_agrees_with_verification(case: Case):
         assert ("clients" in uses, "servers" in uses) == (case.client, case.server)
 
 
-def test_sha1_and_small_keys_are_warnings():
+def test_sha1_and_small_keys_are_wrong():
     root = authority("root", key="RSA-768", digest="SHA1")
     found = inspect({"leaf.pem": pem(make("leaf", root, digest="SHA1")), "ca.pem": pem(root)})
-    assert found.wrong == []
-    assert found.warnings == [
-        "leaf.pem: leaf: the signature is made with SHA-1, which etcd 3.6 rejects",
-        "ca.pem: root: the RSA key has 768 bits, which etcd 3.6 rejects",
-    ]
+    assert found.warnings == []
+    ca, leaf = found.wrong
+    assert "root: the CA is too weak, and is rejected: the RSA key has 768 bits: create a new" in ca
+    assert "the certificate is too weak, and is rejected: the signature is made with SHA-1" in leaf
 
 
 def test_an_authority_that_cannot_sign_is_named():

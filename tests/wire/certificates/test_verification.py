@@ -45,6 +45,12 @@ def test_the_docs_list_every_case_that_differs_from_a_release():
 
 
 def test_a_chain_without_deprecations_is_preferred():
+    old = f.authority("root", serial=-1)
+    renewed = f.authority("root", key=old.key)
+    assert not verify(Sample(f.make("leaf", old), [old, renewed])).deprecations
+
+
+def test_a_weak_intermediate_does_no_harm_next_to_its_renewal():
     root = f.authority("root")
     weak = f.authority("middle", root, digest="SHA1")
     renewed = f.authority("middle", root, key=weak.key)

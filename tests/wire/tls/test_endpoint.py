@@ -344,15 +344,19 @@ def test_an_endless_file_is_refused(settings: TLSSettings):
 def test_a_member_warns_once_of_each_certificate_that_etcd_36_rejects(settings: TLSSettings):
     log = LinesLog()
     shared = DeprecationLog(log)
-    own = presenting(settings, f.make("own", CA, f.names(), digest="SHA1"))
-    peer = presenting(settings, f.make("peer", CA, f.names(), key="RSA-768", digest="SHA1"))
+    own = presenting(settings, f.make("own", CA, f.names(), serial=-2))
+    peer = presenting(settings, f.make("peer", CA, f.names(), f.key_id(b"a", True), serial=-1))
     port, dialer = ServerTLS(own, log, shared), ClientTLS(own, log, shared)
     for _ in range(2):
         join(ClientTLS(peer, NullLog()).engine("localhost"), port.engine())
         join(dialer.engine("localhost"), ServerTLS(peer, NullLog()).engine())
     assert [(text, fields["certificate"], fields["reason"]) for _, text, fields in log.lines] == [
-        (DEPRECATED, "own", "the signature is made with SHA-1"),
-        (DEPRECATED, "peer", "the signature is made with SHA-1; the RSA key has 768 bits"),
+        (DEPRECATED, "own", "the serial number is negative"),
+        (
+            DEPRECATED,
+            "peer",
+            "the serial number is negative; subjectKeyIdentifier is marked critical",
+        ),
     ]
 
 

@@ -13,6 +13,7 @@ from trioetcd.wire.certificates.flaws import (
     deprecation_warning,
     flaws_for,
     replacement_command,
+    weakness_of,
 )
 from trioetcd.wire.certificates.keys import PrivateKey, private_key_in
 from trioetcd.wire.certificates.pem import certificate_blocks, flaw_of
@@ -20,6 +21,7 @@ from trioetcd.wire.certificates.verification import (
     CertificateRejected,
     Purpose,
     Roots,
+    TooWeak,
     verify_chain,
 )
 
@@ -79,7 +81,7 @@ class Inspection:
         is_old_root = certificate.version < 3 and certificate.is_self_issued
         is_ca = certificate.extensions.is_ca or is_old_root
         (self._cas if is_ca else self._leaves).append((file, certificate))
-        if warning := deprecation_warning(certificate):
+        if (warning := deprecation_warning(certificate)) and not weakness_of(certificate):
             self.warnings.append(f"{file}: {certificate.display_name}: {warning}")
 
     def _check_ca(self, file: str, certificate: Certificate) -> None:
@@ -92,6 +94,8 @@ class Inspection:
             )
         if certificate.public_key is None:
             problem = problem or "the key is of a type that etcd does not support"
+        if weakness := weakness_of(certificate, is_root=certificate in self._roots.all()):
+            problem = problem or f"the CA {weakness}"
         if problem:
             self.wrong.append(
                 f"{label}: {problem}: create a new CA with `trioetcd util certs init`"
@@ -128,7 +132,9 @@ class Inspection:
             try:
                 verify_chain([certificate, *self._issuers], self._roots, self._now, use)
             except CertificateRejected as refusal:
-                yield Flaw("issuer", f"is not one of the given CAs: {refusal}")
+                is_weak = isinstance(refusal, TooWeak)
+                problem = "is rejected" if is_weak else "is not one of the given CAs"
+                yield Flaw("issuer", f"{problem}: {refusal}")
 
     def _check_key(self, file: str, key: PrivateKey) -> None:
         certificates = [one for _, one in (*self._leaves, *self._cas)]

@@ -17,7 +17,7 @@ from cryptography.x509.oid import ExtendedKeyUsageOID, NameOID
 
 from trioetcd.wire.certificates.asn1 import Malformed
 from trioetcd.wire.certificates.certificate import Certificate, parse_certificate
-from trioetcd.wire.certificates.flaws import deprecation_warning
+from trioetcd.wire.certificates.flaws import deprecation_warning, weakness_of
 from trioetcd.wire.certificates.keys import private_key_in
 from trioetcd.wire.certificates.pem import certificate_blocks, flaw_of
 from trioetcd.wire.certificates.verification import Purpose
@@ -61,6 +61,7 @@ class CertificateSummary:
     ends: datetime.datetime
     serial: int
     deprecation: str  # why etcd 3.6 rejects it; usually empty
+    weakness: str  # why trioetcd rejects it too; usually empty
 
     def days_left(self, now: datetime.datetime) -> int:
         return (self.ends - now).days
@@ -172,6 +173,7 @@ def inspect(pem: bytes) -> CertificateSummary:
         ends=certificate.not_after,
         serial=certificate.serial,
         deprecation=deprecation_warning(certificate),
+        weakness=weakness_of(certificate),
     )
 
 

@@ -323,20 +323,20 @@ async def test_files_that_failed_to_reload_are_critical_until_they_are_fixed(fil
 
 @pytest.mark.slow
 async def test_certificates_that_etcd_36_rejects_are_warnings(tmp_path):
-    ca = forge.authority("small", key="RSA-768")
-    middle = forge.authority("middle", ca, digest="SHA1")
+    ca, unused = forge.authority("ca"), forge.authority("small", key="RSA-768")
+    middle = forge.authority("middle", ca, serial=-1)
     odd_name = forge.distinguished_name(forge.attribute(forge.CN, "*", forge.PRINTABLE))
     own = forge.make(odd_name, middle, forge.names()).with_others(middle)
     cert_file, key_file = own.write(tmp_path, "own")
-    ca_file = forge.write_certificates(tmp_path / "ca.pem", [ca])
+    ca_file = forge.write_certificates(tmp_path / "ca.pem", [ca, unused])
     tls = TLSSettings(cert_file=cert_file, key_file=key_file)
     async with open_node(listen=["https://127.0.0.1:0"], tls=tls) as node:
         flags = "--endpoints", node.client_urls[0], "--cacert", ca_file
         done = await Terminal(None).run(*flags, "doctor")
     assert done.status == 1, done
     assert "the certificate of default is deprecated" in done.out
-    assert "middle: the signature is made with SHA-1, which etcd 3.6 rejects" in done.out
-    assert "small: the RSA key has 768 bits, which etcd 3.6 rejects" in done.out
+    assert "middle: the serial number is negative, which etcd 3.6 rejects" in done.out
+    assert "small: the RSA key has 768 bits, which trioetcd and etcd 3.6 reject" in done.out
 
 
 # -- Prometheus

@@ -152,7 +152,14 @@ def check(invocation: Invocation) -> None:
     ca = _read_file(invocation, f"{CA}.pem")
     wrong = []
     for name, shown in _all(invocation):
-        if shown.deprecation:
+        if shown.weakness:
+            remedy = (
+                "make a new CA"
+                if shown.is_ca
+                else f"trioetcd util certs renew {name} --rekey{there}"
+            )
+            wrong.append(f"{name} {shown.weakness}: {remedy}")
+        elif shown.deprecation:
             invocation.print(f"warning: {name}: {shown.deprecation}\n")
         left = shown.days_left(now)
         if left < days:
