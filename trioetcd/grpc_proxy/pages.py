@@ -117,7 +117,7 @@ class Pages:
         yield gauge(
             "trioetcd_grpc_proxy_watchers_behind",
             "Watchers that read the history, or wait for their client to read.",
-            sum(len(feed.users) - len(feed.watchers) for feed in sharing.shared.values()),
+            sum(len(feed.range_watchers) - len(feed.watchers) for feed in sharing.shared.values()),
         )
         for name in ("keys", "hits", "misses"):  # dashboards for Go's proxy ask for them
             yield gauge(f"etcd_grpc_proxy_cache_{name}_total", "The proxy has no cache; 0.", 0)

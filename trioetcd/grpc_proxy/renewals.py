@@ -60,7 +60,11 @@ class Renewals:
 
 
 class SharedStream:
-    """A `BatchHandler` that sends renewals on one stream, whose responses come in their order."""
+    """A `BatchHandler` that sends renewals on one stream, whose responses come in their order.
+
+    A renewal moves from `_unsent` to `_unanswered`, and stays there until its response or refusal.
+    `_stream` may have failed already.  A renewal that is sent on it is repeated on the next stream.
+    """
 
     def __init__(self, upstream: Upstream, credentials: Headers) -> None:
         self.clients = 0

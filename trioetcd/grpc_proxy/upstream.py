@@ -48,7 +48,7 @@ DRAIN_SECONDS = 10.0  # for the open calls of an endpoint that was removed from 
 MAX_ATTEMPTS = 5  # of one call
 
 _STATUS = "/etcdserverpb.Maintenance/Status"
-# The methods whose responses are progress, whatever the request says.
+# The methods whose response shows that a majority works, whatever the request says.
 _COMMITS = {"/etcdserverpb.KV/Put", "/etcdserverpb.KV/DeleteRange"}
 _LEFT = "grpc-proxy: the proxy has stopped using this member"
 
@@ -100,8 +100,8 @@ class Upstream:
         self.members = {address: self._start(address) for address in dict.fromkeys(addresses)}
         self.current = self.members[rng.choice(addresses)]
         self._logged: tuple[str, Condition] | None = None
-        self._leaderless_since = math.inf
-        self._requiring_leader: dict[trio.CancelScope, None] = {}
+        self._leaderless_since = math.inf  # infinite while the current member serves, even slowly
+        self._requiring_leader: dict[trio.CancelScope, None] = {}  # the blocks of `leader_check`
         self.current.want_probe()
 
     @property
@@ -125,7 +125,7 @@ class Upstream:
             left = self.current.left
             try:
                 return await self.current.call(
-                    connection, path, request, metadata, path in _COMMITS
+                    connection, path, request, metadata, needs_majority=path in _COMMITS
                 )
             except EtcdError as error:
                 attempts += 1
@@ -133,6 +133,10 @@ class Upstream:
                     raise
 
     async def _may_retry(self, error: EtcdError, is_write: bool, left: trio.Event) -> bool:
+        """Whether a retry is safe, and may get another connection or another member.
+
+        `left` is set once the proxy has left the member that has failed.
+        """
         if not (classify(error).may_repeat(is_write) or isinstance(error, NotSupportedForLearner)):
             return False
         if isinstance(error, Unavailable):  # the connection has failed
@@ -188,7 +192,7 @@ class Upstream:
         A member limits the large responses on each connection, so downloads that their clients
         read slowly would delay the lists of all other clients.
         """
-        (await self._connection()).pass_slot_on()
+        (await self._connection()).pass_slot_on()  # only to wait until a member can be reached
         channel = self._new_channel(self.current.channel.address)
         async with background_tasks(channel.run):
             yield await channel.open_stream(path, metadata=metadata, timeout=_seconds_left())
@@ -250,7 +254,7 @@ class Upstream:
             self.current = max(better, key=lambda one: one.health.condition)
             old.leave()
         elif endpoint is not old:
-            return
+            return  # news of another member, which is no better than the current one
         if not old.health.is_serving:
             old.orders_progress = None  # it may return with another release
         if self.current.health.is_troubled:
@@ -267,8 +271,10 @@ class Upstream:
         self._log.warning("leaving the member behind endpoint", endpoint=address, error=reason)
 
     def _check_leader(self) -> None:
+        """End the streams that require a leader, once no member has served for long enough."""
         now = trio.current_time()
-        if self.current.health.condition < Condition.SLOW:
+        is_worse_than_slow = self.current.health.condition < Condition.SLOW
+        if is_worse_than_slow:
             self._leaderless_since = min(self._leaderless_since, now)
         else:
             self._leaderless_since = math.inf

@@ -35,10 +35,11 @@ class Batch:
 
     def select(self, options: int, start: int) -> Selection:
         """The events for a watcher with these options that needs the revisions from `start` on."""
-        key = options, start if start > self.first else 0
+        key = options, (start if start > self.first else 0)  # all earlier starts select the same
         if key not in self._selections:
             events = [one for one in self._response.events if _is_wanted(one, *key)]
             header = self._response.header
+            # If the header names the last event, it must still do so after the filtering.
             is_current = events and header.revision == self.last
             revision = events[-1].kv.mod_revision if is_current else header.revision
             encoded = [_encode(event, options) for event in events]
@@ -99,6 +100,7 @@ class Reassembler:
             return response
         if self._bytes < RESPONSE_BYTES:
             return None
+        # Return the revisions that are complete, and hold the last one, which may continue.
         events = response.events
         whole = bisect_left(events, events[-1].kv.mod_revision, key=lambda one: one.kv.mod_revision)
         if not whole:

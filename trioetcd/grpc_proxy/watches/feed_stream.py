@@ -1,4 +1,9 @@
-"""A feed stream: one watch stream to the cluster, which carries feeds with the same credentials."""
+"""A feed stream: one watch stream to the cluster, which carries feeds with the same credentials.
+
+A feed is a watch of the proxy that outlasts failovers, and a `Watch` is its life on one stream.
+The stream passes the member's responses to `Sharing`.  When a watch ends, `feeds.py` creates
+another one for the feed.
+"""
 
 from collections import deque
 from dataclasses import dataclass, field
@@ -157,6 +162,7 @@ class FeedStream:
             if self._owner:
                 await self._owner.sink.wait_for_capacity()
             await stream.wait_for_capacity()
+            # A response that may overtake events is requested only on behalf of a client.
             if member.orders_progress or self._progress_wanted.is_set():
                 self._progress_wanted, self._has_asked_progress = trio.Event(), True
                 self._send(pb.WatchRequest(progress_request=pb.WatchProgressRequest()))

@@ -1,7 +1,17 @@
 """Keeps a watch on the cluster open for each feed, with the credentials of one of its clients.
 
+A *feed* is one watch on the cluster that serves the proxy's own watchers.  `Sharing` decides which
+feeds exist.  A shared feed serves many clients, and waits for none of them.  A catch-up feed reads
+the history for one client, its *owner*, and advances only while that client can take more events.
+Feeds with the same credentials and the same owner, or with none, travel on one `FeedStream`.
+
 A member checks a token when it creates a watch, which a direct client has to do again after a
 failover.  So before a feed resumes, the credentials of all its clients are checked again.
+
+A member of trioetcd ends a watch when its user loses the permission, so all clients of a feed must
+have the same user there.  Go's etcd neither does that nor names a token's user, so different users
+share a feed, whose `range.user` is empty.  If such a feed resumes at a member that does name users,
+the streams of its clients end, and they watch again.
 """
 
 from functools import partial
@@ -23,7 +33,11 @@ type _StreamKey = tuple[Headers, Client | None]  # the credentials, and the owne
 
 
 class Feeds:
-    """The `Cluster` of `sharing`, with a task for each feed and each feed stream."""
+    """Does the I/O for `sharing`, as its `Cluster`, with a task for each feed and each feed stream.
+
+    Invariant: `sharing` calls `drop` in the step that removes a feed's last watcher.  So a feed
+    whose task is not cancelled has at least one client.
+    """
 
     def __init__(self, upstream: Upstream, namespace: bytes, nursery: trio.Nursery) -> None:
         self.sharing = Sharing(self)
@@ -58,11 +72,16 @@ class Feeds:
                 await self._watch(feed)
                 await trio.sleep(RETRY_SECONDS)
                 distinct = dict.fromkeys(client.credentials for client in feed.clients)
-                if len(distinct) > 1:  # else the new watch is the check
+                if len(distinct) > 1:  # with only one set of credentials, the new watch checks it
                     await ask_all(distinct, partial(self._check_again, feed))
 
     async def _watch(self, feed: Feed) -> None:
-        """Create a watch for the feed, and wait until that watch ends."""
+        """Create a watch for the feed, and wait until that watch ends.
+
+        It uses the credentials of the newest client, which have passed a check most recently.
+        A stream does not accept the request if it is closing, or if the watch starts in the past
+        and the response to an earlier progress request could be mistaken for the watch's own.
+        """
         credentials, request = feed.clients[-1].credentials, self.sharing.request(feed)
         key = credentials, feed.owner
         if key not in self._streams or not self._streams[key].accepts(request):
@@ -81,11 +100,15 @@ class Feeds:
             del self._streams[key]
 
     async def _check_again(self, feed: Feed, credentials: Headers) -> None:
+        """Expel the clients with these credentials, unless they may still read from the feed."""
         try:
             async with self._checks:
                 refusal = (await check(self._upstream, credentials, feed.range)).refusal
-                if not (refusal or feed.range.user) and await identify(self._upstream, credentials):
-                    refusal = "the member does not let different users share it"
+                may_mix_users = not feed.range.user
+                if not refusal and may_mix_users:
+                    member_knows_user = bool(await identify(self._upstream, credentials))
+                    if member_knows_user:
+                        refusal = "the member does not let different users share it"
         except EtcdError as error:
             refusal = str(error)
         if refusal:

@@ -56,7 +56,7 @@ class WatchStream:
             self, credentials_of(stream.context), is_own_client(stream.context.metadata)
         )
         self._opening = trio.lowlevel.ParkingLot()  # where `_create` waits for a shared feed
-        self._polling = trio.CancelScope()
+        self._polling = trio.CancelScope()  # of the latest `_poll_progress`
 
     async def run(self) -> None:
         """Serve until cancelled.  Watches continue after the client's last request."""
@@ -83,6 +83,7 @@ class WatchStream:
         return verdict
 
     async def _create(self, request: pb.WatchCreateRequest) -> None:
+        # Only a user's name is kept for the whole stream.  Without one, the member is asked again.
         if not self._client.user or self._client.user == self._client.credentials:
             self._client.user = await identify(self._upstream, self._client.credentials)
         verdict = await self._check(Range.of(request), request.start_revision)
@@ -113,7 +114,9 @@ class WatchStream:
 
     async def _progress(self) -> None:
         ranges = (watcher.shared.range for watcher in self._client.watchers.values())
-        verdict = await self._check(next(ranges, Range(self._requests.namespace + b"\0", b"", ())))
+        # The check only serves to learn the current revision, so any range will do.
+        first_key = Range(self._requests.namespace + b"\0", end=b"", filters=())
+        verdict = await self._check(next(ranges, first_key))
         self._sharing.request_progress(self._client, verdict.header)
         if self._client.progress_requests:
             self._feeds.request_progress(self._client)

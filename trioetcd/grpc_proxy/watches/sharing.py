@@ -93,8 +93,9 @@ class Client:
     user: User = ""  # of its next watcher
     watchers: dict[int, Watcher] = field(default_factory=dict)  # by id
     next_id: int = 0
-    unopened: dict[Range, Feed] = field(default_factory=dict)  # catch-ups that watchers can join
-    revision: int = 0  # a response to a progress request must not have a lower one
+    joinable: dict[Range, Feed] = field(default_factory=dict)  # catch-ups not requested yet
+    # The highest revision that it was sent or has asked about.  Progress responses name this one.
+    revision: int = 0
     progress_requests: int = 0  # that wait for a response
 
     def free_id(self) -> int:
@@ -133,20 +134,26 @@ class Feed:
 
     Invariant: the range has no event from `floor` to below `next`, and the feed will deliver every
     event from `next` on.  Both are 0 until it is known where the feed begins.
+
+    So a watcher that needs nothing below the `floor` of a shared feed can join it without missing
+    an event, and a catch-up is complete once its `next` has reached that floor.
     """
 
     range: Range
-    owner: Client | None = None  # of a catch-up
-    watchers: dict[Watcher, None] = field(default_factory=dict)  # whose source it is
-    users: dict[Watcher, None] = field(default_factory=dict)  # whose `shared` it is
+    owner: Client | None = None  # the only client of a catch-up; None for a shared feed
+    watchers: dict[Watcher, None] = field(default_factory=dict)  # that get their events from it
+    # Of a shared feed: all watchers of its range, also those that catch up or have yet to start.
+    range_watchers: dict[Watcher, None] = field(default_factory=dict)
     is_open: bool = False  # a member has confirmed the watch
-    floor: int = 0
-    next: int = 0
+    floor: int = 0  # the revision after its last event, or after its creation
+    next: int = 0  # the first revision that it has yet to deliver
     reached: int = 0  # the revision up to which the member claims to have sent everything
 
     @property
     def clients(self) -> list[Client]:
-        return [self.owner] if self.owner else list(dict.fromkeys(one.client for one in self.users))
+        if self.owner:
+            return [self.owner]
+        return list(dict.fromkeys(one.client for one in self.range_watchers))
 
 
 class Sharing:
@@ -177,7 +184,7 @@ class Sharing:
             request.progress_notify,
             self.shared[range_],
         )
-        watcher.shared.users[watcher] = None
+        watcher.shared.range_watchers[watcher] = None
         return watcher
 
     def start(self, watcher: Watcher, header: pb.ResponseHeader, may_be_compacted: bool) -> None:
@@ -211,34 +218,35 @@ class Sharing:
     # -- Sources
 
     def _move(self, watcher: Watcher, source: Feed | None) -> None:
+        """Give a watcher another source, and drop a catch-up that has no watcher left."""
         old, watcher.source = watcher.source, source
         if old is not None:
             watcher.next = max(watcher.next, old.next)
             del old.watchers[watcher]
             if old.owner and not old.watchers:
-                self._seal(old.owner, old)
+                self._stop_joins(old.owner, old)
                 self._cluster.drop(old)
         if source is not None:
             source.watchers[watcher] = None
 
     def _catch_up(self, watcher: Watcher) -> None:
         client, range_ = watcher.client, watcher.shared.range
-        if range_ not in client.unopened:
-            client.unopened[range_] = Feed(range_, client)
-            self._cluster.follow(client.unopened[range_])
-        self._move(watcher, client.unopened[range_])
+        if range_ not in client.joinable:
+            client.joinable[range_] = Feed(range_, client)
+            self._cluster.follow(client.joinable[range_])
+        self._move(watcher, client.joinable[range_])
 
-    def _seal(self, owner: Client, feed: Feed) -> None:
+    def _stop_joins(self, owner: Client, feed: Feed) -> None:
         """Let no further watcher join a catch-up."""
-        if owner.unopened.get(feed.range) is feed:
-            del owner.unopened[feed.range]
+        if owner.joinable.get(feed.range) is feed:
+            del owner.joinable[feed.range]
 
     def _remove(self, watcher: Watcher) -> None:
         self._move(watcher, None)
         shared = watcher.shared
-        if watcher in shared.users:
-            del shared.users[watcher]
-            if not shared.users:
+        if watcher in shared.range_watchers:
+            del shared.range_watchers[watcher]
+            if not shared.range_watchers:
                 del self.shared[shared.range]
                 self._cluster.drop(shared)
 
@@ -265,7 +273,7 @@ class Sharing:
         request = pb.WatchCreateRequest(key=key, range_end=end, filters=filters)
         request.progress_notify = True
         if feed.owner:
-            self._seal(feed.owner, feed)
+            self._stop_joins(feed.owner, feed)
             feed.next = feed.next or min(watcher.next for watcher in feed.watchers)
             request.start_revision = feed.next
             request.prev_kv = any(watcher.options & WITH_PREVIOUS for watcher in feed.watchers)
@@ -295,18 +303,19 @@ class Sharing:
             # The member lags, or was restored from a backup.  New watchers begin at its revision.
             return self._reset(feed)
         feed.is_open = True
+        # A new or reset feed begins after `revision`.  Watchers that need more have to catch up.
         if not feed.next:
             for watcher in list(feed.watchers):
                 if watcher.next <= revision:
                     self._catch_up(watcher)
             feed.floor = feed.next = revision + 1
-        for watcher in feed.users:
+        for watcher in feed.range_watchers:
             if watcher.source is None:
                 watcher.client.sink.wake()
 
     def _denied(self, feed: Feed, header: pb.ResponseHeader) -> None:
         """End the started watchers of a feed whose user has lost the permission."""
-        for watcher in list(feed.watchers if feed.owner else feed.users):
+        for watcher in list(feed.watchers if feed.owner else feed.range_watchers):
             if watcher.source is not None:
                 unsent = max(watcher.next, watcher.source.next)
                 denial = ending_fields(DENIED, unsent, reads_reason=watcher.client.reads_reasons)
