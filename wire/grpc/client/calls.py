@@ -152,7 +152,7 @@ class ClientUnaryCall(ClientCall):
         if fault is not None:
             self._fail(fault)
         elif ended:
-            self._end(ResponseHeaders(()).outcome())
+            self._end(_missing_trailers())
         else:
             self.connection.give_back(self, taken)
 
@@ -197,6 +197,11 @@ class ClientUnaryCall(ClientCall):
         self._finish(lost_error(why, maybe_sent, self.connection.breakdown))
 
 
+def _missing_trailers() -> EtcdError | None:
+    """The error of a call whose response ends with DATA, and so has no status."""
+    return ResponseHeaders(()).outcome()
+
+
 def not_one_message(what: str) -> Refused:
     """The error of a unary call whose response does not have exactly one message."""
     return Unanswered(Status.INTERNAL, f"grpc: a unary call was answered with {what}")
@@ -206,7 +211,10 @@ class ClientStreamingCall(ClientCall):
     """A streaming call; use it with `async with`, which cancels the call at its end.
 
     Messages that the caller does not receive fill the stream's window, so that the server pauses
-    this stream and no other.
+    this stream and no other.  The window that DATA has taken is counted in `_unassigned_window`
+    until a message is complete, and then with that message, until the caller receives it.  If no
+    message waits for the caller, the window is given back at once, because a message may be longer
+    than the whole window.
     """
 
     def __init__(self, connection: CallConnection) -> None:
@@ -216,13 +224,13 @@ class ClientStreamingCall(ClientCall):
         self._reader = MessageReader(connection.receive_bytes)
         self._slicing: SliceFormat | None = None
         self._messages: deque[tuple[bytes, int]] = deque()  # with the window bytes of each
-        self._pending = 0  # window bytes of an incomplete message
+        self._unassigned_window = 0
         self._error: EtcdError | None = None
         self._is_over = False
         self._receiver: trio.lowlevel.Task | None = None
-        self._progress = trio.lowlevel.ParkingLot()
+        self._progress = trio.lowlevel.ParkingLot()  # tasks in `wait_for_capacity`
         self._observer: StreamObserver | None = None
-        self._is_waiting = False  # the observer was told of a message, and not of a response
+        self._awaits_response = False  # the observer was told of a message, and not of a response
 
     # -- The caller's side
 
@@ -268,8 +276,8 @@ class ClientStreamingCall(ClientCall):
         if self._is_over:
             raise trio.BrokenResourceError("the server has ended the stream")
         invariant(not self.ends, "sending after done_sending")
-        if expects_response and self._observer is not None and not self._is_waiting:
-            self._is_waiting = True
+        if expects_response and self._observer is not None and not self._awaits_response:
+            self._awaits_response = True
             self._observer.asked()
         self._connection.send(self, frame(message), end=False)
 
@@ -298,8 +306,8 @@ class ClientStreamingCall(ClientCall):
             return None
         message, taken = self._messages.popleft()
         if not self._messages:  # let the rest of an incomplete message come
-            taken += self._pending
-            self._pending = 0
+            taken += self._unassigned_window
+            self._unassigned_window = 0
         self._connection.give_back(self, taken)
         return message
 
@@ -359,10 +367,10 @@ class ClientStreamingCall(ClientCall):
                 )
 
     def data(self, data: bytes, taken: int, ended: bool) -> None:
-        if self._is_waiting and self._observer is not None:
-            self._is_waiting = False
+        if self._awaits_response and self._observer is not None:
+            self._awaits_response = False
             self._observer.answered()
-        self._pending += taken
+        self._unassigned_window += taken
         try:
             messages = self._reader.feed(data)
         except EtcdError as fault:
@@ -370,17 +378,17 @@ class ClientStreamingCall(ClientCall):
             return
         for number, message in enumerate(messages):
             # The window that several messages took together is given back with the last.
-            owed = self._pending if number == len(messages) - 1 else 0
+            owed = self._unassigned_window if number == len(messages) - 1 else 0
             self._messages.append((message, owed))
         if messages:
-            self._pending = 0
+            self._unassigned_window = 0
             self._wake()
-        elif self._pending and not self._messages:
+        elif self._unassigned_window and not self._messages:
             # An incomplete message is all there is: let the rest of it come.
-            self._connection.give_back(self, self._pending)
-            self._pending = 0
+            self._connection.give_back(self, self._unassigned_window)
+            self._unassigned_window = 0
         if ended:
-            self._finish(ResponseHeaders(()).outcome())
+            self._finish(_missing_trailers())
 
     def was_reset(self, code: int) -> None:
         # A server may reset a stream after its trailers; then the call is over already.
@@ -407,7 +415,7 @@ class ClientStreamingCall(ClientCall):
     def _report_end(self, error: EtcdError | None) -> None:
         if self._observer is not None:
             observer, self._observer = self._observer, None
-            observer.ended(error, self._is_waiting)
+            observer.ended(error, self._awaits_response)
 
     def _wake(self) -> None:
         if self._receiver is not None:

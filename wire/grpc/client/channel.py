@@ -102,6 +102,10 @@ class Channel:
     """A channel to one server.  `run` must be running; see `open_channel`.
 
     Invariant: `_connection`, if it is set, has received the server's SETTINGS.
+
+    Only `run` connects.  A call that finds no connection sets `_wanted`, and waits in `_changed`
+    for the result.  After a failed attempt `run` pauses, and during that pause `_failure` is set:
+    calls then fail at once with that error, unless they `wait_for_ready`.
     """
 
     def __init__(
@@ -161,7 +165,10 @@ class Channel:
     @property
     def has_certificate(self) -> bool:
         """Whether it shows a client certificate to its server."""
-        return self._tls is not None and bool(self._tls.settings._shown_to_servers[0])
+        if self._tls is None:
+            return False
+        certificate_file, _ = self._tls.settings._shown_to_servers
+        return bool(certificate_file)
 
     @property
     def proxy_note(self) -> str:
@@ -286,13 +293,9 @@ class Channel:
     def free_connection(self) -> ChannelConnection | None:
         """Return the connection if a call may begin now and no other call waits; else None."""
         connection = self._connection
-        return (
-            None
-            if connection is None
-            or connection.waiting_calls
-            or not connection.protocol.has_capacity()
-            else connection
-        )
+        if connection is None or connection.waiting_calls or not connection.protocol.has_capacity():
+            return None
+        return connection
 
     async def usable_connection(self, wait_for_ready: bool = False) -> ChannelConnection:
         """Wait for a connection with a slot for a call, which the caller must use at once.
@@ -370,9 +373,11 @@ class Channel:
 
     async def _new_connection(self) -> ChannelConnection:
         """Connect, and wait for the server's SETTINGS.  Raises Unavailable."""
+        # The error is preset to a timeout, which stands if the deadline cancels the block.  Every
+        # other outcome overwrites it, and success leaves `why` empty.
         why = with_proxy_note("context deadline exceeded", self._network, self.address)
         breakdown = Breakdown(ConnectionProblem.TIMEOUT)
-        kind: type[Unavailable] = Unreachable
+        error_class: type[Unavailable] = Unreachable
         connection: ChannelConnection | None = None
         with self._supervise(), trio.CancelScope() as attempt:
             try:
@@ -392,7 +397,7 @@ class Channel:
             except trio.BrokenResourceError as error:
                 why = f"authentication handshake failed: {handshake_words(error)}"
                 breakdown = Breakdown(problem_of(error))
-                kind, self.step = Unavailable, DialStep.TLS
+                error_class, self.step = Unavailable, DialStep.TLS
             except Exception as error:
                 why = f"Error while dialing: {error!r}"
                 raise
@@ -403,12 +408,12 @@ class Channel:
                 except trio.Cancelled:
                     connection.close(why)
                     raise
-                why, breakdown, kind = connection.ended, connection.breakdown, Unavailable
+                why, breakdown, error_class = connection.ended, connection.breakdown, Unavailable
                 if why and self._tls is not None:
                     self.step = DialStep.TLS  # servers reject a certificate after the handshake
         if connection is None or why:
             text = f'connection error: desc = "transport: {why}"'
-            raise kind(text, maybe_sent=False, breakdown=breakdown)
+            raise error_class(text, maybe_sent=False, breakdown=breakdown)
         return connection
 
     @trio.lowlevel.enable_ki_protection
@@ -417,7 +422,7 @@ class Channel:
         with self._supervise():
             await connection.run()
         self._running.remove(connection)
-        if TOO_MANY_PINGS in connection.goaway_text:
+        if TOO_MANY_PINGS in connection.goaway_text:  # later connections ping half as often
             self._keep_alive = self._keep_alive._replace(interval=2 * self._keep_alive.interval)
         if self._connection is connection:
             self._connection = None

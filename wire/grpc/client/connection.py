@@ -21,6 +21,7 @@ from typing import Any
 import trio
 from trio.lowlevel import current_task, wait_task_rescheduled
 
+from trioetcd.wire.grpc.client.activity import BULK_BYTES, NO_CALL, ConnectionActivity
 from trioetcd.wire.grpc.client.calls import ClientCall, ClientStreamingCall, ClientUnaryCall
 from trioetcd.wire.grpc.client.errors import CLOSED, UNEXPLAINED, Breakdown, Unseen
 from trioetcd.wire.grpc.client.keepalive import ClientKeepAlive, KeepaliveMonitor
@@ -40,9 +41,6 @@ from trioetcd.wire.tls.errors import handshake_words, problem_of
 # which costs a fifth of a small call.  Source: mallopt(3), M_MMAP_THRESHOLD.
 READ_BYTES = 96 * 1024
 FLUSH_SECONDS = 1.0  # to send GOAWAY to a server that has violated the protocol
-BULK_BYTES = 16 * 1024  # of a request, or of responses, that can keep a slow network busy
-# The longest gaps in a transfer: between whole DATA frames, and between other signs of progress.
-FRAME_GAP_SECONDS, TRANSFER_GAP_SECONDS = 1.0, 5.0
 GROUP = 16  # calls whose frames are sent together
 TOO_MANY_PINGS = "too_many_pings"  # debug data in the GOAWAY of servers that get too many pings
 _PING = b"keepaliv"
@@ -71,21 +69,22 @@ class ChannelConnection:
         self._stream = stream
         self._receive = receiver_of(stream)
         self._send_now = sender_of(stream)
-        self._unsent = b""  # taken from the protocol; the writer sends it first
-        self._sending = (
-            0  # bytes with which the writer waits for the socket; other output waits too
-        )
+        # Output that the socket has not accepted is first `_leftover`, until the writer takes it,
+        # and then counts in `_writer_bytes`.  Meanwhile newer output stays in the protocol.
+        self._leftover = b""
+        self._writer_bytes = 0
         self._unflushed_calls = 0  # calls whose frames are in the protocol's output
-        self._monitor = KeepaliveMonitor(
-            keep_alive, self.protocol.streams, self._ping, self._note_transfers
+        self._activity = ConnectionActivity(
+            self.protocol, UploadMeter(stream), self._unwritten_bytes
         )
-        self._uploads = UploadMeter(stream)
-        self._downloaded = 0  # the protocol's `data_bytes` at the monitor's `downloaded_at`
-        self._abandoned_at = -inf  # when an upload was last cancelled; its bytes are still sent
+        self._keepalive = KeepaliveMonitor(
+            keep_alive, self._activity, self.protocol.streams, self._ping
+        )
         self._answered = 0  # calls that the last read has ended; their callers may call again
         self._writer: trio.lowlevel.Task | None = None  # while it has nothing to do
         self.waiting_calls: trio.lowlevel.ParkingLot | None = None  # None: no call ever waited
-        self._flushing: trio.Event | None = None  # exists when the writer is to send all and end
+        # Created after a protocol fault.  The writer then sends all output, sets it, and returns.
+        self._goaway_sent: trio.Event | None = None
         self._scope = trio.CancelScope()
 
     async def run(self) -> None:
@@ -136,32 +135,12 @@ class ChannelConnection:
     @property
     def is_transferring(self) -> bool:
         """Whether messages are flowing, behind which a call may have to wait."""
-        return self.is_congested or trio.current_time() < self._monitor.data_at + FRAME_GAP_SECONDS
+        return self._activity.is_transferring
 
     @property
     def is_congested(self) -> bool:
         """Whether a large request, or a frame of the server, is on its way and advances."""
-        self._note_transfers()
-        now = trio.current_time()
-        is_recent = now < self._monitor.received_at + TRANSFER_GAP_SECONDS
-        return (self.protocol.has_partial_frame and is_recent) or self._is_uploading(now)
-
-    def _is_uploading(self, now: float) -> bool:
-        monitor = self._monitor
-        has_call = any(one.is_upload for one in self._calls())
-        if not has_call and self._abandoned_at <= monitor.data_at:
-            return False
-        called_at = -inf if monitor.called_at == inf else monitor.called_at
-        return now < max(monitor.read_at, called_at) + TRANSFER_GAP_SECONDS
-
-    def _note_transfers(self) -> None:
-        """Tell the monitor of progress that the reader does not look for."""
-        now, unwritten = trio.current_time(), self._sending + self.protocol.output_bytes
-        if self._uploads.has_advanced(now, unwritten):
-            self._monitor.read_at = now
-        if self.protocol.data_bytes >= self._downloaded + BULK_BYTES:
-            self._downloaded = self.protocol.data_bytes
-            self._monitor.downloaded_at = self._monitor.data_at
+        return self._activity.is_congested
 
     # -- For calls
 
@@ -173,17 +152,15 @@ class ChannelConnection:
     @property
     def is_silent(self) -> bool:
         """Whether a call has waited for a while, and nothing has arrived since it was made."""
-        return self._monitor.is_silent
+        return self._keepalive.is_silent
 
     @property
     def silence(self) -> float:
         """Seconds since the last bytes came from the server."""
-        return trio.current_time() - self._monitor.received_at
+        return trio.current_time() - self._activity.received_at
 
     async def wait_for_slot(self) -> bool:
-        """Wait for a slot for a call, first come, first served; False if the connection has none
-        left.
-        """
+        """Wait in line for a slot for a call; False if the connection accepts no more calls."""
         if self.waiting_calls is None:
             self.waiting_calls = trio.lowlevel.ParkingLot()
         while self.is_accepting:
@@ -254,8 +231,8 @@ class ChannelConnection:
         if body is not None and len(body) >= BULK_BYTES:
             client_call.is_upload = True
         protocol.open(client_call, request, literals, body)
-        if self._monitor.called_at == inf:  # no call has waited for the server
-            self._monitor.call_started()
+        if self._activity.called_at == NO_CALL:
+            self._activity.note_first_call()
         self._unflushed_calls += 1
         if is_alone or self._unflushed_calls >= GROUP:
             self._flush()
@@ -265,14 +242,14 @@ class ChannelConnection:
     def send(self, client_call: ClientStream[ResponseHeaders], data: bytes, *, end: bool) -> None:
         if client_call.stream_id in self.protocol.streams:
             self.protocol.send(client_call, data, end=end)
-            if self._monitor.called_at == inf:
-                self._monitor.call_started()
+            if self._activity.called_at == NO_CALL:
+                self._activity.note_first_call()
             self._flush()
 
     def cancel(self, client_call: ClientStream[ResponseHeaders]) -> None:
         if not self.ended:
             if isinstance(client_call, ClientCall) and client_call.is_upload:
-                self._abandoned_at = trio.current_time()
+                self._activity.note_cancelled_upload()
             self.protocol.reset(client_call)
             self._wake_writer()
             self._wake_waiting_calls()
@@ -305,14 +282,16 @@ class ChannelConnection:
                     if not self.goaway_text:
                         self._reading_failed("EOF", ConnectionProblem.EOF)
                     break
-                under_way, pongs = len(protocol.streams), protocol.pongs
-                before, updates = protocol.data_bytes, protocol.window_updates
+                open_calls, pongs = len(protocol.streams), protocol.pongs
+                data_bytes, window_updates = protocol.data_bytes, protocol.window_updates
                 protocol.receive(data)
-                if protocol.window_updates != updates:
-                    self._monitor.read_at = trio.current_time()
-                self._answered = under_way - len(protocol.streams)
-                spoke = self._answered > 0 or protocol.data_bytes != before
-                self._monitor.note_input(self._answered > 0, spoke, protocol.pongs != pongs)
+                self._answered = open_calls - len(protocol.streams)
+                self._activity.note_input(
+                    has_answer=self._answered > 0,
+                    has_data=protocol.data_bytes != data_bytes,
+                    has_pong=protocol.pongs != pongs,
+                    has_window=protocol.window_updates != window_updates,
+                )
                 if protocol.is_ready and not self.settled.is_set():
                     self.settled.set()
                 if protocol.output_bytes:
@@ -349,10 +328,10 @@ class ChannelConnection:
 
     async def _send_fault(self, fault: ConnectionFault) -> None:
         self.protocol.fail(fault)
-        self._flushing = trio.Event()
+        self._goaway_sent = trio.Event()
         self._wake_writer()
         with trio.move_on_after(FLUSH_SECONDS):
-            await self._flushing.wait()
+            await self._goaway_sent.wait()
 
     # -- Writing
 
@@ -361,17 +340,17 @@ class ChannelConnection:
         protocol = self.protocol
         try:
             while True:
-                data = self._unsent or protocol.take()
-                self._unsent, self._unflushed_calls = b"", 0
+                data = self._leftover or protocol.take()
+                self._leftover, self._unflushed_calls = b"", 0
                 if data:
                     sent = self._send_now(data)
                     if sent < len(data):
-                        self._sending = len(data) - sent
+                        self._writer_bytes = len(data) - sent
                         await self._stream.send_all(data[sent:])
-                        self._sending = 0
+                        self._writer_bytes = 0
                     self._wake_waiting_calls()
-                elif self._flushing is not None:
-                    self._flushing.set()
+                elif self._goaway_sent is not None:
+                    self._goaway_sent.set()
                     return
                 else:
                     await self._wait_for_output()
@@ -384,14 +363,17 @@ class ChannelConnection:
 
     def _flush(self) -> None:
         """Send all output now, as far as the socket accepts it; the writer sends the rest."""
-        if self._sending or self._unsent:
+        if self._writer_bytes or self._leftover:
             return  # the writer is sending, and takes the new output afterwards
         self._unflushed_calls = 0
         data = self.protocol.take()
         sent = self._send_now(data)
         if sent < len(data):
-            self._unsent = data[sent:]
+            self._leftover = data[sent:]
             self._wake_writer()
+
+    def _unwritten_bytes(self) -> int:
+        return self._writer_bytes + self.protocol.output_bytes
 
     async def _wait_for_output(self) -> None:
         self._writer = trio.lowlevel.current_task()
@@ -410,7 +392,7 @@ class ChannelConnection:
 
     @trio.lowlevel.enable_ki_protection
     async def _run_keepalive(self) -> None:
-        await self._monitor.wait_until_dead()
+        await self._keepalive.wait_until_dead()
         self.close("keepalive ping failed to receive ACK within timeout")
 
     def _ping(self) -> None:

@@ -14,6 +14,8 @@ from typing import NamedTuple
 
 import trio
 
+from trioetcd.wire.grpc.client.activity import NO_CALL, ConnectionActivity
+
 BUSY_SECONDS = 30.0  # added to a ping's timeout while the server sends a trickle of other frames
 LOOK_SECONDS = 1.0  # between two looks at the transfers, while a ping is unanswered
 SILENCE_SECONDS = 1.0  # that a server may leave a call without any bytes before it is pinged
@@ -31,54 +33,27 @@ class ClientKeepAlive(NamedTuple):
 
 
 class KeepaliveMonitor:
-    """Keepalive state of one connection."""
+    """Decides from a connection's activity when to ping, and whether the server is dead."""
 
     def __init__(
         self,
         policy: ClientKeepAlive,
+        activity: ConnectionActivity,
         streams: Sized,
         ping: Callable[[], None],
-        note_transfers: Callable[[], None],
     ) -> None:
-        """`streams` holds the open calls; `ping` sends a ping.
-
-        `note_transfers` brings `read_at` and `downloaded_at` up to date.
-        """
-        self._note_transfers = note_transfers
+        """`streams` holds the open calls; `ping` sends a ping."""
         self._policy = policy
+        self._activity = activity
         self._streams = streams
         self._ping = ping
-        self._changed = trio.lowlevel.ParkingLot()  # wakes `wait_until_dead`
-        # Trio times.
-        self.received_at = trio.current_time()  # last bytes from the server
-        self.called_at = inf  # first call since `received_at`; inf: none
-        self.read_at = -inf  # last sign that more of a request has reached the server
-        self.downloaded_at = -inf  # last sign that responses keep the network busy
-        self._answered_at = self.received_at  # last answer to a call or ping: the server reads, too
-        self.data_at = 0.0  # last part of a response: it makes the next ping free
-        self._pinged_at = -inf  # last ping
-        self._waits_for_data = False  # `wait_until_dead` sleeps until the next ping is free
+        self._pinged_at = -inf  # Trio's time of the last ping
         self._was_early = False  # the last ping was not free, and soon after another
 
     @property
     def is_silent(self) -> bool:
         """Whether a call has waited for SILENCE_SECONDS without any input since it was made."""
-        return trio.current_time() - self.called_at > SILENCE_SECONDS
-
-    def call_started(self) -> None:
-        """Note the first call, or message on a stream, since bytes came from the server."""
-        self.called_at = trio.current_time()
-        self._changed.unpark_all()
-
-    def note_input(self, answered: bool, has_data: bool, has_pong: bool) -> None:
-        """Note input, and whether it completed a call, had data, or acknowledged a ping."""
-        self.received_at, self.called_at = trio.current_time(), inf
-        if has_data:
-            self.data_at = self.received_at
-        if answered or has_pong:
-            self._answered_at = self.received_at
-        if has_pong or (has_data and self._waits_for_data):
-            self._changed.unpark_all()
+        return trio.current_time() - self._activity.called_at > SILENCE_SECONDS
 
     async def wait_until_dead(self) -> None:
         """Return when a ping was not answered in time; without pings, never return."""
@@ -92,25 +67,23 @@ class KeepaliveMonitor:
     async def _wait_until_ping_due(self) -> None:
         while True:
             if not self._is_needed:
-                await self._changed.park()
-                # Silence counts from here on
-                self.received_at = self._answered_at = trio.current_time()
+                await self._activity.wait_for_change()
+                self._activity.restart_silence()
             due_at = self._ping_due_at
             now = trio.current_time()
             if now >= due_at:
                 return
             if self._silent_since < inf:
                 await trio.sleep_until(min(due_at, now + SILENCE_SECONDS))
-            else:
-                self._waits_for_data = True
+            else:  # data would make the next ping free, and so may bring it forward
                 with trio.move_on_at(due_at):
-                    await self._changed.park()
-                self._waits_for_data = False
+                    await self._activity.wait_for_change(or_data=True)
 
     @property
     def _ping_due_at(self) -> float:
         """When the next ping is due, if nothing comes before."""
-        return min(self._answered_at + self._policy.interval, self._silent_since + SILENCE_SECONDS)
+        regular_at = self._activity.answered_at + self._policy.interval
+        return min(regular_at, self._silent_since + SILENCE_SECONDS)
 
     @property
     def _silent_since(self) -> float:
@@ -119,33 +92,37 @@ class KeepaliveMonitor:
         Servers close a connection at the third ping that came too soon after another, counted since
         they last sent data.  So this causes only one such ping, for a new call.
         """
-        if self._ping_is_free:
-            is_awaited = self.called_at == inf and self._streams
-            return self.received_at if is_awaited else self.called_at
-        return inf if self._was_early else self.called_at
+        activity = self._activity
+        if not self._ping_is_free:
+            return inf if self._was_early else activity.called_at
+        if activity.called_at != NO_CALL:
+            return activity.called_at
+        return activity.received_at if self._streams else inf
 
     @property
     def _ping_is_free(self) -> bool:
         """Whether the server has sent data since the last ping, so that it allows another."""
-        return self.data_at >= self._pinged_at
+        return self._activity.data_at >= self._pinged_at
 
     async def _ping_answered(self) -> bool:
         """Send a ping; return whether the server answers it, or a call, in time."""
-        pinged_at, timeout = trio.current_time(), self._policy.timeout
+        activity, pinged_at = self._activity, trio.current_time()
         if self._ping_is_free:
             self._was_early = False
         elif pinged_at < self._pinged_at + self._policy.interval:
             self._was_early = True
         self._pinged_at = pinged_at
         self._ping()
-        while self._answered_at < pinged_at:
-            self._note_transfers()
-            since = max(pinged_at, self.read_at, self.downloaded_at)
-            until = min(max(since, self.received_at), since + BUSY_SECONDS) + timeout
+        while activity.answered_at < pinged_at:
+            activity.sample_transfers()
+            # A transfer restarts the timeout without limit, other input for up to BUSY_SECONDS.
+            advanced_at = max(pinged_at, activity.uploaded_at, activity.downloaded_at)
+            heard_at = min(max(advanced_at, activity.received_at), advanced_at + BUSY_SECONDS)
+            until = heard_at + self._policy.timeout
             if trio.current_time() >= until:
                 return False
             with trio.move_on_at(min(until, trio.current_time() + LOOK_SECONDS)):
-                await self._changed.park()
+                await activity.wait_for_change()
             await trio.lowlevel.checkpoint()  # lets the reader handle what has come
         return True
 
@@ -155,4 +132,5 @@ class KeepaliveMonitor:
 
         It does while calls are open, and after a call that was cancelled without any answer.
         """
-        return bool(self._policy.without_calls or self._streams or self.called_at < inf)
+        has_unheard_call = self._activity.called_at != NO_CALL
+        return bool(self._policy.without_calls or self._streams or has_unheard_call)
