@@ -25,12 +25,12 @@ from trioetcd.wire.grpc.local.pipe import StreamPipe
 from trioetcd.wire.grpc.local.unary import LocalCall, LocalResponder
 from trioetcd.wire.grpc.server.handlers import UnaryTasks
 from trioetcd.wire.grpc.server.request_headers import (
-    KNOWN_HEADS,
+    CACHED_LISTS,
     CallBatch,
     CallHeaders,
     HeaderClassifier,
 )
-from trioetcd.wire.grpc.server.service import Registry, UnaryCall
+from trioetcd.wire.grpc.server.service import NO_STREAM, Registry, UnaryCall
 from trioetcd.wire.http2.frames import Code
 from trioetcd.wire.http2.headers import Headers
 from trioetcd.wire.http2.limits import Limits
@@ -59,7 +59,7 @@ class LocalConnection(LocalResponder):
         self._limits = limits
         self._log = log
         self._headers = RequestHeaders("http", PEER_ADDRESS, user_agent)
-        self._head = lru_cache(KNOWN_HEADS)(self._classify)
+        self._classify_cached = lru_cache(CACHED_LISTS)(self._classify)
         self._now = trio.lowlevel.current_clock().current_time
         self._calls: dict[UnaryCall, None] = {}  # open ones
         self._streams: dict[StreamPipe, None] = {}
@@ -116,7 +116,7 @@ class LocalConnection(LocalResponder):
         deadline = trio.current_effective_deadline()
         if deadline <= self._now():
             raise Unseen("context deadline exceeded")
-        head = self._head(path, metadata)
+        head = self._classify_cached(path, metadata)
         if head.method.stream is not None:  # also an unknown method
             return await self._call_stream(path, request, metadata)
         call = self._open(head, request, None if deadline == inf else deadline)
@@ -139,7 +139,7 @@ class LocalConnection(LocalResponder):
         deliver: Callable[[bytes | EtcdError], object],
     ) -> UnaryCall:
         """Like `call` of a unary method, with a callback.  The caller has to `submit` the batch."""
-        call = self._open(self._head(path, metadata), request, None)
+        call = self._open(self._classify_cached(path, metadata), request, None)
         call.deliver = deliver
         if call.result is not None:  # it was refused
             deliver(call.result)
@@ -147,7 +147,7 @@ class LocalConnection(LocalResponder):
 
     def stream(self, path: str, metadata: Headers) -> ClientStreamingCall:
         """Begin a streaming call; the connection must be accepting."""
-        head = self._head(path, metadata)
+        head = self._classify_cached(path, metadata)
         stream = StreamPipe(
             head, self._registry, self._limits, self.backlog, self._tasks, self._stream_ended
         )
@@ -175,7 +175,7 @@ class LocalConnection(LocalResponder):
 
     def _open(self, head: CallHeaders, request: bytes, deadline: float | None) -> LocalCall:
         """Add a call to the next batch, or refuse it."""
-        call = LocalCall(self, 0, head.method, head.context, request, deadline)
+        call = LocalCall(self, NO_STREAM, head.method, head.context, request, deadline)
         self._calls[call] = None
         head.counts.started += 1
         if head.fault is not None:

@@ -41,6 +41,7 @@ class LocalStream(ABC):
         if is_counted:
             self._counts, self._arrivals = method.counts, method.counts.of(self.context.metadata)
         self._arrivals.started += 1
+        # The call counts as cancelled if its client leaves first, or if this task is cancelled.
         timeout, status = self.context.timeout, Status.CANCELLED
         try:
             try:

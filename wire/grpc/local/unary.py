@@ -8,7 +8,7 @@ from trio.lowlevel import Abort, current_task, reschedule, wait_task_rescheduled
 from trioetcd.wire.back_pressure.backlog import Backlog
 from trioetcd.wire.errors import DeadlineExceeded, EtcdError, Status
 from trioetcd.wire.grpc.server.handlers import run_coroutine
-from trioetcd.wire.grpc.server.service import Context, Method, UnaryCall
+from trioetcd.wire.grpc.server.service import NO_STREAM, Context, Method, UnaryCall
 from trioetcd.wire.http import ResponseHolder
 
 
@@ -105,7 +105,9 @@ async def call_unary(
         arrivals.started += 1
         arrivals.received += 1
     deadline = None if context.timeout is None else trio.current_time() + context.timeout
-    call = LocalCall(LocalResponder(holder, is_counted), 0, method, context, request, deadline)
+    call = LocalCall(
+        LocalResponder(holder, is_counted), NO_STREAM, method, context, request, deadline
+    )
     try:
         if deadline is None:  # a cancel scope is a noticeable part of a short call
             await _run(call)

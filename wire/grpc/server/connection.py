@@ -106,7 +106,13 @@ async def serve_connection(
 class Connection:
     """One connection, from its client's first call until it closes.
 
-    It is an `InputReceiver` of the port's I/O loop, and the `Transport` of its protocol.
+    It is an `InputReceiver` of the port's I/O loop, and the `Transport` of its protocol.  For a
+    batch, the loop calls `receive`, `serve`, `respond` and `end_batch`, in this order.
+
+    While `_is_blocked`, `flush` writes nothing.  That lasts until a task has sent what the socket
+    did not accept.  It lasts for good after an error, and after `_close` has closed our half, which
+    follows a connection fault, or a GOAWAY once its calls are over.  `_is_closed` is set when the
+    input has ended, for whatever reason.  From then on no output is written and no timer is set.
     """
 
     def __init__(
@@ -141,23 +147,23 @@ class Connection:
         self._refilled_at = self._now()
         self._steps = long_steps()
         self._submitted: list[BatchHandler] = []  # that have got calls in this batch
-        self._owes_flush = False  # for input of this batch, which has had no response yet
-        self._is_blocked = False  # our half is closed, or a task is using it: see `_block`
+        self._has_unflushed_input = False  # `serve` has run in this batch, and no flush since
+        self._is_blocked = False
         self._is_closed = False
         self._has_failed = False  # GOAWAY for a connection fault is in the output
         self._is_draining = False
-        self._timer = 0  # its number; see `Timers`
+        self._timer = 0  # the number by which the port's `Timers` cancel it; 0: none
         # In Trio's time:
         self._wakes_at = math.inf  # the timer's deadline
         self._sweeps_from = -math.inf  # the earliest next scan for overdue calls
         self._reports_at = math.inf  # the next report of a backlog
-        self._opens_by = self._refilled_at + OPENING_SECONDS
-        self._closes_at = math.inf
+        self._opens_by = self._refilled_at + OPENING_SECONDS  # for the client's SETTINGS
+        self._closes_at = math.inf  # when to stop waiting for the client to close its half
 
     async def run(self, source: Input, first: FirstCall) -> None:
         """Serve the connection; cancel the nursery when it has closed."""
         self._streams.put(first.unsent)
-        self._streams.is_idle = True
+        self._streams.is_flush_due = False
         self._lifecycle.call_on_drain(self._wake_now)
         self._wake_by(self._now() if self._lifecycle.is_draining else self._next_deadline())
         try:
@@ -177,7 +183,7 @@ class Connection:
     def release(self) -> None:
         """Cancel the open calls and break reference cycles, after the nursery has closed."""
         self._lifecycle.forget_call(self._wake_now)
-        self._streams.is_idle = False
+        self._streams.is_flush_due = True  # so that closing the calls schedules no flush
         self.backlog.end()
         self._protocol.end()
         del self._protocol, self._streams
@@ -216,7 +222,7 @@ class Connection:
         if now >= self._refilled_at + REFILL_SECONDS:
             protocol.refill_share(min(1.0, REFILL_SHARE * (now - self._refilled_at)))
             self._refilled_at = now
-        self._streams.is_idle = False  # a flush follows `serve`
+        self._streams.is_flush_due = True  # a flush follows `serve`
         more = protocol.step(now)
         self._steps.ended("calls", now)
         return more
@@ -225,8 +231,8 @@ class Connection:
         """Submit the calls that `_parse` has found, and handle the pings."""
         protocol, streams = self._protocol, self._streams
         now, bandwidth = self._now(), protocol.bandwidth_pings
-        streams.is_idle = False
-        if streams.ready:
+        streams.is_flush_due = True
+        if streams.ready_batches:
             self._submit()
         if protocol.pings:
             count, protocol.pings = protocol.pings, 0
@@ -234,7 +240,8 @@ class Connection:
             self._acknowledge_bandwidth_pings(now)
         elif bandwidth.unanswered and (now >= bandwidth.next_answer or streams.send_queue.size):
             self._acknowledge_bandwidth_pings(now)
-        streams.is_idle = self._owes_flush = True
+        streams.is_flush_due = False
+        self._has_unflushed_input = True
         self._steps.ended("calls", now)
 
     def respond(self) -> None:
@@ -243,7 +250,7 @@ class Connection:
             self.flush()
 
     def end_batch(self) -> None:
-        flushes = self._streams.flushes
+        flushes = self._streams.consumer_flushes
         while flushes:
             flushes.pop()(True)
         if self._submitted:
@@ -251,20 +258,20 @@ class Connection:
             while self._submitted:
                 self._submitted.pop().flush()
             self._steps.ended("calls", began)
-        if self._owes_flush and self._streams.is_idle:  # else a flush is due
+        if self._has_unflushed_input and not self._streams.is_flush_due:
             self.flush()
 
     def _submit(self) -> None:
         streams = self._streams
-        for batch in streams.ready:
+        for batch in streams.ready_batches:
             calls, batch.calls = batch.calls, []
-            if streams.has_cancelled:
+            if streams.has_closed_calls:
                 calls = [call for call in calls if not call.closed]
             if calls:
                 self._submitted.append(batch.handler)
                 batch.handler.submit(calls)
-        streams.ready.clear()
-        streams.has_cancelled = False
+        streams.ready_batches.clear()
+        streams.has_closed_calls = False
 
     # -- For the protocol; see `Transport`
 
@@ -281,8 +288,8 @@ class Connection:
 
     def flush_soon(self) -> None:
         """Have the output written after the current step, unless a flush is due already."""
-        if not self._is_closed and self._streams.is_idle:
-            self._streams.is_idle = False
+        if not self._is_closed and not self._streams.is_flush_due:
+            self._streams.is_flush_due = True
             self._lifecycle.io.flush_soon(self.flush)
 
     def flush(self) -> None:
@@ -294,7 +301,8 @@ class Connection:
             return
         streams, sent = self._streams, 0
         queue = streams.send_queue
-        streams.is_idle = self._owes_flush = False  # output that is added meanwhile needs no flush
+        streams.is_flush_due = True  # this flush also takes the output that is added during it
+        self._has_unflushed_input = False
         try:
             if streams.before_write:
                 for add_output in streams.before_write:
@@ -303,7 +311,7 @@ class Connection:
             if not self._is_blocked and (streams.output or queue.ready):
                 data = streams.take(BURST_BYTES)
                 sent = self._send_now(data) if data else 0
-                if streams.answers:  # responses refill the budgets
+                if streams.answers:  # responses refill the budgets against floods
                     self._protocol.refill(streams.answers)
                     self._pings.sent()
                     streams.answers = 0
@@ -312,7 +320,8 @@ class Connection:
         except Exception as error:
             self._block(_raise, error)
         self._report(sent)
-        streams.is_idle = True  # also while blocked, so that further output is reported at once
+        # Also while blocked, so that further output is reported to the backlog at once.
+        streams.is_flush_due = False
         if self._is_blocked:
             return
         if queue.ready and queue.has_window:  # other connections write before the next burst
@@ -330,7 +339,7 @@ class Connection:
         if self._reports_at == math.inf and (backlog.held or self._has_requests):
             self._reports_at = self._now() + REPORT_SECONDS
             self._wake_by(self._reports_at)
-        if self._streams.soonest < self._wakes_at:
+        if self._streams.earliest_deadline < self._wakes_at:
             self._wake_by(self._next_sweep)
 
     @property
@@ -338,11 +347,14 @@ class Connection:
         return bool(self._streams.admission.buffered_bytes or self._protocol.header_bytes)
 
     def _check_input(self) -> None:
-        """If one request is unfinished all count, since the others may be waiting for it."""
+        """Tell the backlog of requests that the client has left unfinished.
+
+        If one is unfinished, all other buffered requests count too, since they may wait for it.
+        """
         streams = self._streams.by_id.values() if self._has_requests else ()
-        parts = sum(stream.unfinished_bytes for stream in streams)
-        others = parts and self._streams.admission.buffered_bytes - parts
-        unfinished = parts + self._protocol.header_bytes
+        bodies = sum(stream.unfinished_bytes for stream in streams)
+        others = self._streams.admission.buffered_bytes - bodies if bodies else 0
+        unfinished = bodies + self._protocol.header_bytes
         self.backlog.check_input(unfinished, others, has_input(self._stream), self._now)
 
     def _block(self, task: Callable[..., Awaitable[None]], *arguments: object) -> None:
@@ -416,7 +428,7 @@ class Connection:
 
     @property
     def _next_sweep(self) -> float:
-        return max(self._streams.soonest, self._sweeps_from)
+        return max(self._streams.earliest_deadline, self._sweeps_from)
 
     @property
     def _close_deadline(self) -> float:

@@ -5,6 +5,9 @@ every respect, and rejects none: it leaves any other frame to h2.  A call whose 
 HEADERS and one DATA frame has no stream in h2, unless anything else happens to it; then h2 *adopts*
 the stream, in the state that it has reached.  The stream of a streaming call is adopted at once.
 
+A frame's header is unpacked into three numbers.  The one called `first` holds the length of the
+payload and the type, as `length << 8 | type`.  The type of DATA is 0.
+
 Tests: tests/wire/grpc/server/test_differential.py compares this with h2 alone, for any bytes.
 Source: RFC 9113; grpc/doc/PROTOCOL-HTTP2.md.
 """
@@ -41,6 +44,8 @@ from trioetcd.wire.http2.headers import HeaderDecoder, encode
 
 LAZY_PART = 16  # window / LAZY_PART bytes may come in before h2's window is charged with them
 DIRECT_BYTES = 128 * 1024  # of a response; a longer one takes turns in the send queue
+BEHIND_BYTES = 8 * DIRECT_BYTES  # unsent; beyond them, so does any response of several frames
+VIEW_BYTES = 4096  # of a payload; a shorter one is copied out of the buffer
 
 # Members of an enum are slow to look up.
 _END_STREAM, _END_HEADERS = int(Flag.END_STREAM), int(Flag.END_HEADERS)
@@ -70,6 +75,11 @@ class FastPath(UnaryResponses):
     """Reads frames and writes responses without h2.
 
     Invariant: the streams in `incomplete` and `open` are not h2's, and nothing was sent on them.
+    HEADERS put a unary call into `incomplete`, and its DATA moves it to `open`.  It leaves both
+    when it is answered or adopted.  An adopted call is a `UnaryStream` in `Streams.by_id`.
+
+    The inherited methods are the general path for responses.  They also send the next response
+    whenever the encoder `owes_update`, because our constant header blocks lack HPACK's size update.
     """
 
     def __init__(self, streams: Streams, decoder: HeaderDecoder[ClassifiedHeaders]) -> None:
@@ -79,8 +89,8 @@ class FastPath(UnaryResponses):
         self.open: dict[int, tuple[CallHeaders, float | None, UnaryCall]] = {}
         self._h2 = streams.h2
         self._decoder = decoder
-        self._credit: dict[int, int] = {}  # by stream: the sum of its WINDOW_UPDATEs
-        self._bypassed = 0  # bytes of DATA that h2 has not been told of
+        self._credit: dict[int, int] = {}  # by stream: its WINDOW_UPDATEs, for `adopt`
+        self._uncharged_bytes = 0  # of DATA, which h2 has yet to charge to the connection's window
         limits = streams.limits
         self._lazy_bytes = limits.connection_window // LAZY_PART
         frame_bytes = min(MAX_FRAME_BYTES, limits.stream_window)
@@ -89,6 +99,7 @@ class FastPath(UnaryResponses):
 
     def settings_changed(self) -> None:
         """Either side's SETTINGS have taken effect; h2 is slow to look them up."""
+        # The windows with which a stream begins.
         self._inbound = self._h2.local_settings.initial_window_size
         self._outbound = self._h2.remote_settings.initial_window_size
         self._frame_bytes = min(self._outbound, MAX_FRAME_BYTES)
@@ -137,8 +148,8 @@ class FastPath(UnaryResponses):
                 deadline = head.timeout
                 if deadline is not None:
                     deadline += now
-                    if deadline < streams.soonest:
-                        streams.soonest = deadline
+                    if deadline < streams.earliest_deadline:
+                        streams.earliest_deadline = deadline
                 if head.method.stream is None:
                     incomplete[stream] = head, deadline
                 else:
@@ -146,7 +157,7 @@ class FastPath(UnaryResponses):
                     StreamingCall(streams, stream, head, deadline).start()
                 head.counts.started += 1
                 streams_left -= 1
-            elif kind:
+            elif kind:  # neither HEADERS nor DATA
                 if first != _WINDOW_UPDATE or not self._open_window(stream, buffer, at):
                     break
             elif (
@@ -164,23 +175,23 @@ class FastPath(UnaryResponses):
                 call = UnaryCall(self, stream, head.method, head.context, message, deadline)
                 open_calls[stream] = head, deadline, call
                 if not batch.calls:
-                    streams.ready.append(batch)
+                    streams.ready_batches.append(batch)
                 batch.calls.append(call)
                 head.counts.received += 1
                 calls += 1
                 message_bytes += count
-            else:
+            else:  # any other DATA
                 stop = self._read_data(stream, buffer, at, now)
                 if stop == at:
                     break
                 calls_left -= 1  # it may have become a call
             at = stop
         streams.registry.received_bytes += message_bytes
-        self._bypassed += message_bytes + calls * PREFIX_BYTES
-        if self._bypassed >= self._lazy_bytes:
-            h2.restore_window(self._bypassed)
+        self._uncharged_bytes += message_bytes + calls * PREFIX_BYTES
+        if self._uncharged_bytes >= self._lazy_bytes:
+            h2.restore_window(self._uncharged_bytes)
             streams.put_h2()
-            self._bypassed = 0
+            self._uncharged_bytes = 0
         return at
 
     def _read_data(self, stream_id: int, buffer: bytes, at: int, now: float) -> int:
@@ -204,10 +215,12 @@ class FastPath(UnaryResponses):
             if not self._h2.take_data(stream.h2, count, flags):
                 break
             end, ends = start + count, flags
-            payloads.append(buffer[start:end] if count < 4096 else memoryview(buffer)[start:end])
+            payloads.append(
+                buffer[start:end] if count < VIEW_BYTES else memoryview(buffer)[start:end]
+            )
         if payloads:
             data = b"".join(payloads)
-            self._bypassed += len(data)
+            self._uncharged_bytes += len(data)
             if not ends:
                 self._streams.note_upload(len(data), now)
             stream.receive_data(data, len(data), ends == _END_STREAM)
@@ -240,7 +253,7 @@ class FastPath(UnaryResponses):
         window = self._outbound + self._credit.pop(stream_id, 0)
         self._h2.adopt(stream_id, self._inbound, window, has_ended=call is not None)
         stream = UnaryStream(self._streams, self, stream_id, head, deadline)
-        stream.call, stream.ended = call, call is not None
+        stream.call, stream.request_ended = call, call is not None
 
     def adopt_all(self, *, only_incomplete: bool = False) -> None:
         for stream_id in (*self.incomplete, *(() if only_incomplete else self.open)):
@@ -248,14 +261,15 @@ class FastPath(UnaryResponses):
 
     def adopt_overdue(self, now: float) -> float:
         """Adopt the calls whose deadline has passed; return the next deadline of the others."""
-        soonest = math.inf
+        earliest = math.inf
         calls = self.incomplete | self.open
-        for stream_id, deadline in ((stream_id, one[1]) for stream_id, one in calls.items()):
+        for stream_id, entry in calls.items():
+            deadline = entry[1]  # in both kinds of entry
             if deadline is not None and deadline <= now:
                 self.adopt(stream_id)
-            elif deadline is not None and deadline < soonest:
-                soonest = deadline
-        return soonest
+            elif deadline is not None and deadline < earliest:
+                earliest = deadline
+        return earliest
 
     def _stream_of(self, call: UnaryCall) -> UnaryStream:
         self.adopt(call.stream_id)
@@ -275,6 +289,7 @@ class FastPath(UnaryResponses):
             self._answer_in_frames(call, (message,), count)
             return
         stream_id, streams = call.stream_id, self._streams
+        # Usually there is nothing else to forget: the call is not adopted, and none has credit.
         if self.open.pop(stream_id, None) is None or self._credit:
             self._forget(call)
         h2.outbound_flow_control_window -= size
@@ -285,7 +300,7 @@ class FastPath(UnaryResponses):
         call.method.counts.ok += 1
         streams.registry.sent_bytes += count
         streams.answers += 1
-        if streams.is_idle:
+        if not streams.is_flush_due:
             streams.transport.flush_soon()
 
     def answer_in_pieces(self, call: UnaryCall, pieces: Sequence[bytes]) -> None:
@@ -298,7 +313,7 @@ class FastPath(UnaryResponses):
     def _answer_in_frames(self, call: UnaryCall, pieces: Sequence[bytes], count: int) -> None:
         h2, streams, stream_id, size = self._h2, self._streams, call.stream_id, count + PREFIX_BYTES
         limit = min(DIRECT_BYTES, self._outbound, h2.outbound_flow_control_window)
-        is_behind = size > MAX_FRAME_BYTES and self.backlog.short.unsent > 8 * DIRECT_BYTES
+        is_behind = size > MAX_FRAME_BYTES and self.backlog.short.unsent > BEHIND_BYTES
         if size > limit or is_behind or h2.encoder.owes_update:
             super().answer_in_pieces(call, pieces)
             return

@@ -167,7 +167,7 @@ class IdleConnection(OneStageReceiver):
         """Wait for the first call, or until it is time for a ping."""
         lifecycle = self._lifecycle
         self._scope = trio.CancelScope(deadline=self._received_at + opening)
-        self._wait_for_first_call()
+        self._extend_deadline()
         with self._scope as scope:
             lifecycle.call_on_drain(scope.cancel)
             try:
@@ -177,13 +177,14 @@ class IdleConnection(OneStageReceiver):
                     if self._unsent:
                         await self._stream.send_all(self._unsent)
                         self._unsent = b""
-                        self._wait_for_first_call()
+                        self._extend_deadline()
                     if not await lifecycle.io.feed(self._source, self):
                         return _Wait.DISCONNECTED
             except trio.BrokenResourceError, trio.ClosedResourceError:
                 return _Wait.DISCONNECTED
             finally:
                 lifecycle.forget_call(scope.cancel)
+        # Without input, the scope was cancelled: by its deadline, or because the port drains.
         if self._more or self._unsent:
             return _Wait.INPUT if self._more else _Wait.TOO_SLOW
         if lifecycle.is_draining:
@@ -206,15 +207,16 @@ class IdleConnection(OneStageReceiver):
             self._more = data
             return False
         self._preface, self._more = preface, received[len(preface.received) :]
+        # The response to a longer preface continues the response to its earlier part.
         self._unsent = preface.response[0 if before is None else len(before.response) :]
         if self._more:  # one write carries the responses to the preface and to the call
             return False
         if self._unsent:
             self._unsent = self._unsent[sender_of(self._stream)(self._unsent) :]
-        self._wait_for_first_call()
+        self._extend_deadline()
         return not self._unsent
 
-    def _wait_for_first_call(self) -> None:
-        """Lift the deadline for the preface if that is complete, and our response is sent."""
+    def _extend_deadline(self) -> None:
+        """Once the preface is complete and our response is sent, wait until a ping is due."""
         if self._scope is not None and self._is_open and not self._unsent:
             self._scope.deadline = self._received_at + self._interval

@@ -15,6 +15,7 @@ from trioetcd.wire.back_pressure.backlog import Backlog
 from trioetcd.wire.errors import EtcdError
 from trioetcd.wire.grpc.framing import frame
 from trioetcd.wire.grpc.server.service import (
+    NO_STREAM,
     BatchHandler,
     Method,
     Registry,
@@ -64,7 +65,7 @@ class MessageCalls:
     def add(self, messages: list[bytes]) -> list[UnaryCall]:
         """Return the calls for the next messages, which the caller submits."""
         method, context = self._method, self._stream.context
-        calls = [UnaryCall(self, 0, method, context, message) for message in messages]
+        calls = [UnaryCall(self, NO_STREAM, method, context, message) for message in messages]
         self.open += calls
         return calls
 

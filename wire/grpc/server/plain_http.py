@@ -16,7 +16,12 @@ LINGER_SECONDS = 0.5  # for a client that is still sending to read why it was re
 
 
 class HTTPCall(BufferedStream):
-    """One request and its response.  The handler runs once the whole request has come in."""
+    """One request and its response.  The handler runs once the whole request has come in.
+
+    The base classes gather the request in `_body`, and count its bytes in `_buffered`.  They count
+    the unsent response in `_account`.  At first that is the account for streams.  A response that
+    is sent whole uses the account for short ones instead, unless `hold` has named another.
+    """
 
     def __init__(
         self,
@@ -35,7 +40,7 @@ class HTTPCall(BufferedStream):
         self._headers = block.headers
         self._limit = streams.limits.http_body_bytes
         self._expected = min(block.body_bytes or self._limit, self._limit)
-        self._has_body = (b":method", b"HEAD") not in block.headers  # RFC 9110 §9.3.2
+        self._sends_body = (b":method", b"HEAD") not in block.headers  # RFC 9110 §9.3.2
         self._response = HTTPResponse()  # once the handler has returned it
         self._is_refused = False
         self._has_begun = False  # a part of the body was queued
@@ -45,25 +50,27 @@ class HTTPCall(BufferedStream):
 
     def _feed(self, data: bytes, window_bytes: int) -> None:
         if self._is_refused:
-            if self.ended and self._tail is not None and not self.size:
+            is_response_sent = self._trailers is not None and not self.size
+            if self.request_ended and is_response_sent:
                 self.close()
             return
         self._add(data)
-        if self._kept > self._limit or self._streams.admission.is_full:
+        if self._buffered > self._limit or self._streams.admission.is_full:
             self._refuse()
-        elif self.ended:
+        elif self.request_ended:
             self._streams.transport.start_task(partial(self._run, self._streams.registry.stamp()))
         else:
             self._check_window()
 
     def _check_window(self) -> None:
         # Most bodies of unknown length fit the first window, and need no admission.
-        if self._remaining is not None or self.h2.inbound_flow_control_window <= 0:
+        has_content_length = self._length_left is not None
+        if has_content_length or self.h2.inbound_flow_control_window <= 0:
             super()._check_window()
 
     def _refuse(self) -> None:
         """Refuse a body that exceeds its own limit or the connection's; drop the rest of it."""
-        self._is_refused, is_too_large = True, self._kept > self._limit
+        self._is_refused, is_too_large = True, self._buffered > self._limit
         self._release_request()
         response = self._refuse_body(self._request(), self._limit) if is_too_large else None
         self._response = response or HTTPResponse(413)
@@ -77,6 +84,7 @@ class HTTPCall(BufferedStream):
             self.deadline = streams.deadline_after(trio.current_time(), LINGER_SECONDS)
 
     def expire(self) -> None:
+        """The client has had LINGER_SECONDS to read its refusal; there is no other deadline."""
         self.reset(Code.NO_ERROR)
 
     def _request(self, stamp: int = 0) -> HTTPRequest:
@@ -116,14 +124,14 @@ class HTTPCall(BufferedStream):
             self._finish(())
 
     def hold(self, account: Account, size: int) -> None:
-        """See `ResponseHolder.hold`."""
+        """Count `size` bytes that will become the response, in place of those held before."""
         if not self.is_closed:
             self._account.unsent -= self._held
             self._account, self._held = account, size
             account.unsent += size
             self._streams.transport.flush_soon()  # which reports the backlog
-            if self._drained:
-                self._drained.unpark_all()
+            if self._send_waiters:
+                self._send_waiters.unpark_all()
 
     def _respond(self, response: HTTPResponse) -> None:
         if self._account is self.backlog.streams:
@@ -135,10 +143,10 @@ class HTTPCall(BufferedStream):
 
     def set_head(self, status: int, headers: list[tuple[bytes, bytes]]) -> None:
         """Set status and headers, which are sent with the first piece of the body or the end."""
-        self._head = ((b":status", b"%d" % status), *((n.lower(), v) for n, v in headers))
+        self._unsent_headers = ((b":status", b"%d" % status), *((n.lower(), v) for n, v in headers))
 
     def add(self, data: bytes) -> None:
-        if data and self._has_body and not self.is_closed:
+        if data and self._sends_body and not self.is_closed:
             self._has_begun = True
             self._queue((data,), len(data))
 

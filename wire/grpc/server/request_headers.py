@@ -29,7 +29,7 @@ from trioetcd.wire.net.network import Peer
 from trioetcd.wire.origins import REFUSED
 
 TOO_SHORT = 20e-6  # seconds; a call with less time is answered with DeadlineExceeded at once
-KNOWN_HEADS = 64  # cached per connection; a client with more different headers gains little
+CACHED_LISTS = 64  # header lists per connection; a client with more different ones gains little
 
 _TIMEOUT, _LENGTH = b"grpc-timeout", b"content-length"
 _name_of, _value_of = itemgetter(0), itemgetter(1)
@@ -137,6 +137,7 @@ class HeaderClassifier:
         if at < 0:
             return known
         shared = known.fast_call
+        # If the other fields still have a timeout, the request has that field twice.
         if shared is None or shared.timeout is not None:
             return self._interpret(headers)
         same, fault = shared.context, None
@@ -152,7 +153,7 @@ class HeaderClassifier:
         return ClassifiedHeaders(headers, call)
 
     def _remember(self, headers: Headers) -> ClassifiedHeaders:
-        if len(self._known) >= KNOWN_HEADS:
+        if len(self._known) >= CACHED_LISTS:
             self._known.clear()
         known = self._known[headers] = self._interpret(headers)
         return known
@@ -215,7 +216,9 @@ def fields_of(headers: Headers) -> dict[bytes, bytes] | None:
     Field names and values are checked as golang.org/x/net checks them.
     """
     found = dict(headers)
-    pseudo = len(_PSEUDO.intersection(found))  # these come first, and once each
+    # Pseudo-headers must come first, and once each.  Any that is late, repeated or unknown puts one
+    # among `names`, where its colon fails the check.
+    pseudo = len(_PSEUDO.intersection(found))
     names = list(map(_name_of, headers[pseudo:]))
     if not all(names) or b"".join(names).translate(None, _NAME_BYTES):
         return None

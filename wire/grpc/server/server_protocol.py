@@ -50,9 +50,9 @@ type OpenPlain = Callable[[Streams, int, ClassifiedHeaders], object]
 class ServerProtocol:
     """One server connection's protocol: bytes in, calls and bytes out.
 
-    Feed it with `receive` and `step`.  After each step, handle `streams.ready` and `pings`, and
-    send what `streams.take` returns.  After a `ConnectionFault`, call `send_goaway`, send the
-    remaining output and close.
+    Feed it with `receive` and `step`.  After each step, handle `streams.ready_batches` and
+    `pings`, and send what `streams.take` returns.  After a `ConnectionFault`, call `send_goaway`,
+    send the remaining output and close.
     """
 
     def __init__(
@@ -78,22 +78,25 @@ class ServerProtocol:
         self._open_plain = open_plain
         self._controls: Budget = Budget(limits.control_frames, "control frames")
         self._decoder = HeaderDecoder(HeaderClassifier(registry, peer, tasks), TOO_MANY_HEADERS)
-        self._block = TOO_MANY_HEADERS  # the latest that h2 has had decoded
+        # The latest header block that h2 has had decoded.  Its first value is never used.
+        self._block = TOO_MANY_HEADERS
         self._h2: H2Server = (
             template._h2.copy(self._decode) if template else H2Server(limits, self._decode)
         )
         self.streams: Streams = Streams(self._h2, registry, limits, transport)
         self.streams.put_h2()  # our SETTINGS
-        self._fast = FastPath(self.streams, self._decoder)  # without calls unless it reads
+        self._fast = FastPath(self.streams, self._decoder)  # stays empty if it is turned off
         self._responses = self._fast if registry.fast_path else UnaryResponses(self.streams)
-        self._may_bypass = registry.fast_path and self.is_open  # for the next frame
+        # Whether the next frame may take the fast path.  h2 must see the first SETTINGS, and every
+        # frame that follows an incomplete header block.
+        self._may_bypass = registry.fast_path and self.is_open
         self._max_streams = min(limits.concurrent_streams, limits.open_streams)
         self._buffer = b""
         self._at = 0  # in `_buffer`: where the first frame starts that has not been handled
         self._has_preface = template is not None
         if template is not None:
             self._controls.spent = template._controls.spent
-            self.streams.is_acknowledged = template.streams.is_acknowledged
+            self.streams.has_settings_ack = template.streams.has_settings_ack
 
     @property
     def is_open(self) -> bool:
@@ -125,14 +128,17 @@ class ServerProtocol:
             if at == size or not (found := frame_at(buffer, at)):
                 return False
             kind, flags, stream_id, end = found
-            calls_left = self._limits.calls_in_batch - sum([len(b.calls) for b in streams.ready])
+            calls_found = sum([len(batch.calls) for batch in streams.ready_batches])
+            calls_left = self._limits.calls_in_batch - calls_found
+            # A block that the fast path has decoded and put back must reach h2 in this step.
             if calls_left <= 0 and self._decoder.pending is None:
                 return True
             self._at = end
             if self._may_bypass and buffer.startswith(_PING, at):
                 self._acknowledge_ping(buffer[at + HEADER_BYTES : end])
-            elif self._may_bypass and not streams.is_acknowledged and buffer.startswith(_ACK, at):
-                streams.settings_acknowledged(0)  # h2 has applied our first SETTINGS from the start
+            elif self._may_bypass and not streams.has_settings_ack and buffer.startswith(_ACK, at):
+                # h2 has applied our first SETTINGS from the start.
+                streams.settings_acknowledged(shrunk_by=0)
                 self._controls.spend()
             else:
                 self._frame(kind, flags, stream_id, buffer[at:end], now)
@@ -173,9 +179,13 @@ class ServerProtocol:
     def _frame(self, kind: int, flags: int, stream_id: int, data: bytes, now: float) -> None:
         """Give h2 one whole frame, with its header, and handle the events."""
         h2, streams = self._h2, self.streams
-        if kind == Type.SETTINGS:  # it may move their windows; an ACK only those for requests
+        if kind == Type.SETTINGS:
+            # It may change the windows of the fast path's streams.  An ACK changes only the windows
+            # for requests, which matter only to the streams whose request is incomplete.
             self._fast.adopt_all(only_incomplete=bool(flags & Flag.ACK))
         self._fast.adopt(stream_id)
+        # A frame that brings no call forward is charged to the budget of control frames.  DATA is
+        # free if it is late, which means that it was under way when we reset its stream.
         is_late = h2.is_late(stream_id) and len(data) > HEADER_BYTES
         is_useful = False
         for event in h2.receive_frame(data, stream_id):
@@ -212,7 +222,7 @@ class ServerProtocol:
             case events.TrailersReceived() if stream and not are_trailers(self._block.headers):
                 streams.resets.spend()
                 stream.reset(Code.PROTOCOL_ERROR)
-            case events.StreamEnded() if stream and not stream.ended:
+            case events.StreamEnded() if stream and not stream.request_ended:
                 stream.receive_data(b"", 0, True)
             case events.StreamReset() if stream:
                 stream.close()  # before `spend` may raise: h2 can send nothing on this stream
@@ -263,13 +273,13 @@ class ServerProtocol:
 
     def expire_calls(self, now: float) -> None:
         """End the calls whose deadline has passed."""
-        soonest = self._fast.adopt_overdue(now)
+        earliest = self._fast.adopt_overdue(now)
         for stream in list(self.streams.by_id.values()):
             if stream.deadline is not None and stream.deadline > now:
-                soonest = min(soonest, stream.deadline)
+                earliest = min(earliest, stream.deadline)
             elif stream.deadline is not None and not stream.is_closed:
                 stream.expire()
-        self.streams.soonest = soonest
+        self.streams.earliest_deadline = earliest
 
     def refill(self, answers: int) -> None:
         """Refill the budgets for this number of sent responses."""
@@ -304,7 +314,7 @@ class ServerProtocol:
         for stream in list(self.streams.by_id.values()):
             stream.close()
         self.streams.output.clear()
-        self.streams.ready.clear()
+        self.streams.ready_batches.clear()
         self.streams.before_write.clear()
         self.streams.admission.shrink_windows = lambda: None
         self._h2.end()

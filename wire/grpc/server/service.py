@@ -22,6 +22,7 @@ from trioetcd.wire.net.network import Peer
 from trioetcd.wire.origins import Origins
 
 GRPC = b"application/grpc"
+NO_STREAM = 0  # the stream id of a call that has no HTTP/2 stream of its own
 UNKNOWN_VERSION = "unknown"  # of a client that names none
 KNOWN_VERSIONS, VERSION_LENGTH = 32, 32  # limits of the counters below; others count as unknown
 

@@ -58,7 +58,14 @@ class StreamingCall(Stream):
     """One call; its handler sees it as a `ServerStream`.
 
     The stream's window is given back as the handler receives messages, so that a slow handler slows
-    its own client only.
+    its own client only.  Complete messages wait in `_messages`, and leave it in one of three ways:
+
+    - The handler's task calls `receive`.
+    - The handler's task is in `consume`, which has set `_callbacks`.  `_feed` then passes messages
+      on at once, and wakes the task only for a continuation, a fault or the end.
+    - The stream has `_calls` and no task, so `_scope` is None.  `_feed` adds the messages to the
+      connection's batch, and `_respond` sends their responses.  Once a message has to wait or is
+      broken, a task takes over for good, with `MessageCalls.run`.
     """
 
     def __init__(
@@ -68,28 +75,29 @@ class StreamingCall(Stream):
         self.deadline = deadline
         self.method = head.method
         self.context = head.context
-        self._request = head
-        self._head = response_head(head.context.content_type)
+        self._call_headers = head
+        self._unsent_headers = response_head(head.context.content_type)
         self._reader = MessageReader(streams.limits.message_bytes, head.context.encoding)
         self._messages: deque[bytes] = deque()
         self._unanswered = 0  # messages received, less those sent
         self._owed = 0  # window bytes to give back
-        self._fault: EtcdError | None = None
-        self._receiver: trio.lowlevel.Task | None = None
+        self._fault: EtcdError | None = None  # a broken message, or an error of `on_message`
+        self._receiver: trio.lowlevel.Task | None = None  # while it waits for input
         self._callbacks: tuple[OnMessage, Flush] | None = None
         self._continuation: Callable[[], Awaitable[object]] | None = None  # from `on_message`
         self._calls: MessageCalls | None = None  # if the connection submits the messages
         self._scope: trio.CancelScope | None = None  # of the task, if there is one
-        self._status = Status.CANCELLED  # for the metrics; else that of `_tail`
+        self._status = Status.CANCELLED  # for the metrics; `finish` replaces it
 
     # -- Start and end
 
     def start(self) -> None:
         """Begin to serve the call."""
         method, handler, streams = self.method, self.method.each_message, self._streams
+        # On a crowded connection streams begin with a small window, but this one needs all of it.
         self.window_shrunk(streams.limits.stream_window - self.h2.inbound_flow_control_window)
-        if self._request.fault is not None:
-            self.finish(self._request.fault)
+        if self._call_headers.fault is not None:
+            self.finish(self._call_headers.fault)
         elif handler is not None and streams.registry.admit(self.context, self.abort):
             self._calls = MessageCalls(self, method, handler, self._respond_soon)
         else:
@@ -118,10 +126,10 @@ class StreamingCall(Stream):
         """Add the messages to the connection's batch; start a task if the stream must wait."""
         if count := min(len(self._messages), calls.capacity):
             messages = [self._messages.popleft() for _ in range(count)]
-            self._request.batch.add(calls.add(messages), self._streams.ready)
+            self._call_headers.batch.add(calls.add(messages), self._streams.ready_batches)
         if self._messages or self._fault is not None:
             self._start_task(calls.run)
-        elif self.ended and not calls.open:
+        elif self.request_ended and not calls.open:
             self.finish(None)
 
     def _respond_soon(self) -> None:
@@ -137,7 +145,7 @@ class StreamingCall(Stream):
             self.send_framed(responses.pop(0))
         if responses:
             self.send_framed(b"".join(responses), count=len(responses))
-        if calls.error or (self.ended and not calls.open):
+        if calls.error or (self.request_ended and not calls.open):
             self.finish(calls.error)
 
     def finish(self, error: EtcdError | None) -> None:
@@ -161,7 +169,7 @@ class StreamingCall(Stream):
         if self._scope is not None:
             self._scope.cancel()
         if self._calls is not None:
-            self._streams.has_cancelled |= bool(self._calls.open)
+            self._streams.has_closed_calls |= bool(self._calls.open)
             self._calls.close()
             self._calls = None
             self._streams.registry.release(self.abort)
@@ -174,7 +182,7 @@ class StreamingCall(Stream):
         while not self._messages:
             if self._fault is not None:
                 raise self._fault
-            if self.ended:
+            if self.request_ended:
                 await trio.lowlevel.checkpoint()
                 return None
             await self._wait()
@@ -199,7 +207,7 @@ class StreamingCall(Stream):
                     self._continuation = None
                 elif self._fault is not None:
                     raise self._fault
-                elif self.ended:
+                elif self.request_ended:
                     return
                 else:
                     await self._wait()
@@ -258,10 +266,11 @@ class StreamingCall(Stream):
     def long_lived(self) -> bool:
         """Whether the call lasts until its client ends it, and no reply is due to it."""
         method = self.method
-        return method.long_lived and not (method.each_message and (self._unanswered or self.ended))
+        owes_reply = method.each_message and (self._unanswered or self.request_ended)
+        return method.long_lived and not owes_reply
 
     def _feed(self, data: bytes, window_bytes: int) -> None:
-        if self._fault is not None or self._tail is not None:
+        if self._fault is not None or self._trailers is not None:
             return
         self._owed += window_bytes
         size = 0  # of the messages, which may have been compressed
@@ -277,20 +286,22 @@ class StreamingCall(Stream):
                 messages = stamped(messages, self._streams.registry.stamp())
             self._messages += messages
             self._unanswered += len(messages)
-            self._request.counts.received += len(messages)
+            self._call_headers.counts.received += len(messages)
             size = sum(map(len, messages))
             self._streams.registry.received_bytes += size
             if self._callbacks is not None:
                 on_message, flush = self._callbacks
-                self._streams.flushes.append(flush)
+                self._streams.consumer_flushes.append(flush)
                 self._deliver(on_message)
         self._fault = self._fault or fault  # only now, because it stops the delivery
-        if self.ended and self._reader.buffered and self._fault is None:
+        if self.request_ended and self._reader.buffered and self._fault is None:
             self._fault = Refused(Status.INTERNAL, "unexpected EOF")
         if self._scope is None:
             assert self._calls is not None
             self._submit(self._calls)
-        elif self._receiver and (self._messages or self._continuation or self._fault or self.ended):
+        elif self._receiver and (
+            self._messages or self._continuation or self._fault or self.request_ended
+        ):
             receiver, self._receiver = self._receiver, None
             trio.lowlevel.reschedule(receiver)
         self._give_back(max(len(data), size))
@@ -302,12 +313,13 @@ class StreamingCall(Stream):
         """Count what is buffered; once the handler has all messages, let the client send more.
 
         An incomplete message gives its window back, too: it may be longer than the window.
+        `arrived` is the size of the new input, if there is any.
         """
         if self._messages:
-            self._keep(arrived)
+            self._count_buffered(arrived)
             return
-        if (self._kept or self._reader.buffered) and not self.is_closed:
-            self._keep(self._reader.buffered - self._kept)
+        if (self._buffered or self._reader.buffered) and not self.is_closed:
+            self._count_buffered(self._reader.buffered - self._buffered)
         if self._owed >= GRANT_BYTES or self._owed * 2 >= self._streams.limits.stream_window:
             self._grant(self._owed)
             self._owed = 0

@@ -55,8 +55,8 @@ class UnaryResponses:
         pass  # its stream has closed
 
     def cork(self) -> None:
-        if self._streams.is_idle:  # else it is corked already, or a flush is due
-            self._is_corked, self._streams.is_idle = True, False
+        if not self._streams.is_flush_due:  # it is also due while the connection is corked
+            self._is_corked = self._streams.is_flush_due = True
 
     def uncork(self) -> None:
         if self._is_corked:
@@ -65,7 +65,11 @@ class UnaryResponses:
 
 
 class UnaryStream(BufferedStream):
-    """The stream of a unary call.  What follows its first message is dropped, as etcd does."""
+    """The stream of a unary call.  What follows its first message is dropped, as etcd does.
+
+    `_body` gathers the `_buffered` bytes of that message, with its prefix.  `_expected` is the size
+    of the prefix until that has arrived, and then the size of both together.
+    """
 
     def __init__(
         self,
@@ -79,18 +83,18 @@ class UnaryStream(BufferedStream):
         self.deadline = deadline
         self.call: UnaryCall | None = None  # from the end of the request until the response
         self._responses = responses
-        self._request = head
+        self._call_headers = head
         self._expected = PREFIX_BYTES
         self._is_counted = False  # as handled, in the metrics
 
     def takes_joined_frames(self) -> bool:
         # The frame with the prefix may get the call refused.
-        return self._kept >= PREFIX_BYTES and super().takes_joined_frames()
+        return self._buffered >= PREFIX_BYTES and super().takes_joined_frames()
 
     def _feed(self, data: bytes, window_bytes: int) -> None:
         try:
             self._add_to_message(data)
-            if self.ended:
+            if self.request_ended:
                 self._begin_call(self._message())
             else:
                 self._check_window()
@@ -99,7 +103,7 @@ class UnaryStream(BufferedStream):
 
     def _add_to_message(self, data: bytes) -> None:
         """Raises Refused: the message is too large, or the connection buffers too much."""
-        if self._kept < PREFIX_BYTES:
+        if self._buffered < PREFIX_BYTES:  # begin anew, so that the prefix is in the first piece
             data = b"".join((*self._body, data))
             self._release_request()
             if len(data) >= PREFIX_BYTES:
@@ -107,36 +111,38 @@ class UnaryStream(BufferedStream):
                 if size > limit:
                     raise too_large(size, limit)
                 self._expected += size
-        self._add(data[: self._expected - self._kept])
+        self._add(data[: self._expected - self._buffered])
         if self._streams.admission.is_full:
             raise BUFFER_FULL
 
     def _message(self) -> bytes:
         """Raises Refused: there is none, or it is incomplete or badly compressed."""
-        if self._kept < self._expected:
-            raise Refused(Status.UNKNOWN, "unexpected EOF" if self._kept else "EOF")
+        if self._buffered < self._expected:
+            raise Refused(Status.UNKNOWN, "unexpected EOF" if self._buffered else "EOF")
         first, *others = self._body
         self._body.clear()
         message = b"".join((memoryview(first)[PREFIX_BYTES:], *others))
-        if first[0]:
+        if compression_flag := first[0]:
             limit = self._streams.limits.message_bytes
-            message = decompress(first[0], message, self._request.context.encoding, limit)
-            self._keep(len(message))
+            message = decompress(
+                compression_flag, message, self._call_headers.context.encoding, limit
+            )
+            self._count_buffered(len(message))
         return message
 
     def _begin_call(self, message: bytes) -> None:
-        streams, head = self._streams, self._request
+        streams, head = self._streams, self._call_headers
         self.call = UnaryCall(
             self._responses, self.stream_id, head.method, head.context, message, self.deadline
         )
-        head.batch.add([self.call], streams.ready)
+        head.batch.add([self.call], streams.ready_batches)
         head.counts.received += 1
         streams.registry.received_bytes += len(message)
 
     def answer(self, call: UnaryCall, pieces: Sequence[bytes]) -> None:
         count = sum(map(len, pieces))
         self.note_answer()
-        self._head = response_head(call.context.content_type)
+        self._unsent_headers = response_head(call.context.content_type)
         self._account = call.account or self._streams.backlog.short
         call.method.counts.ok += 1
         self._streams.registry.sent_bytes += count
@@ -145,11 +151,12 @@ class UnaryStream(BufferedStream):
 
     def refuse(self, error: EtcdError) -> None:
         self.note_answer()
-        self._head = response_head(self._request.context.content_type)
-        self._request.method.counts.end(error.status)
+        self._unsent_headers = response_head(self._call_headers.context.content_type)
+        self._call_headers.method.counts.end(error.status)
         self._finish(trailers_of(error))
 
     def note_answer(self) -> None:
+        """Release the request.  The caller sends the response, and counts it in the metrics."""
         self.call = self.deadline = None
         self._is_counted = True
         self._release_request()
@@ -164,7 +171,7 @@ class UnaryStream(BufferedStream):
     def close(self) -> None:
         super().close()
         if not self._is_counted:
-            self._request.method.counts.end(Status.CANCELLED)
+            self._call_headers.method.counts.end(Status.CANCELLED)
         if self.call is not None:
-            self._streams.has_cancelled = True
+            self._streams.has_closed_calls = True
             self.call.close()
