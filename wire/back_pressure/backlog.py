@@ -92,10 +92,11 @@ class Account:
         self._from_newest = cycle((True, False)) if both_ends else repeat(False)
         self.limit = limit
         self.unsent = 0  # bytes; after lowering it, call `advance`
+        # By call, the other arguments of its `admit`: size, request bytes and `resume`.
         self.waiting: OrderedDict[Any, tuple[int, int, Callable[[Any], object]]] = OrderedDict()
         self.request_bytes = 0  # of the waiting calls
-        self._admitted: dict[object, int] = {}
-        self._reserved = 0
+        self._admitted: dict[object, int] = {}  # the bytes that each call has reserved
+        self._reserved = 0  # their sum
 
     @property
     def is_full(self) -> bool:
@@ -140,7 +141,13 @@ class Account:
 
 
 class Backlog:
-    """The bytes that one connection holds for its client, and how fast the client reads them."""
+    """The bytes that one connection holds for its client, and how fast the client reads them.
+
+    The connection itself updates each account's `unsent`, `stalled` and `received`, because a call
+    for each change would be too slow.  The JSON gateway adds to `expansion`.
+
+    Reading is measured anew in each *spell*: a period throughout which some bytes are unsent.
+    """
 
     def __init__(
         self, total: Backlogs | None = None, close: Callable[[int], object] = lambda held: None
@@ -156,15 +163,18 @@ class Backlog:
         self.close = close
         self._total = total or Backlogs()
         self._is_over = False
-        self._shared: list[tuple[int, int]] = []  # identity and least unsent bytes; see `share`
-        self._slow_checks = 0  # in a row
+        # For each shared piece, the oldest first: its `id`, and how many bytes are surely unsent.
+        self._shared: list[tuple[int, int]] = []
+        self._slow_checks = 0  # calls of `check_input` in a row that found too little input
         self._overdue = 0  # bytes of the requests of a client that sends too little
         self._unsent = 0  # bytes, at the last report
-        self._began = 0.0  # since when bytes are unsent
-        self._since = 0.0  # the same, but moved on to keep the average recent
-        self._read = 0.0  # bytes that the client has taken since then
-        self._doubtful = 0.0  # of those, that may only have filled its socket
-        self._read_at = 0.0  # when it last took any
+        self._spell_began_at = 0.0  # when the present spell began
+        self._averaged_since = (
+            0.0  # the start of the averaged period: the spell's last RATE_SECONDS
+        )
+        self._read_bytes = 0.0  # bytes that the socket has taken in that period
+        self._doubtful_bytes = 0.0  # so many of those may only have filled the kernel's buffers
+        self._read_at = 0.0  # when the socket last took any bytes
 
     @property
     def has_capacity(self) -> bool:
@@ -219,6 +229,8 @@ class Backlog:
             short.advance()
             long.advance()
         if self._shared or self.expansion:
+            # It is unknown which bytes were read.  They count against the expansion first, and then
+            # against the oldest shared pieces.  Neither can exceed what is still unsent.
             grown = min(read, self.expansion)
             self.expansion = min(self.expansion - grown, self.streams.unsent + short.unsent)
             self._drop_shared(max(read - grown, self._shared_bytes - self.streams.unsent))
@@ -227,12 +239,13 @@ class Backlog:
             return
         now = clock()
         if not self._unsent:
-            self._began = self._since = self._read_at = now
-            self._read, self._doubtful = 0.0, SOCKET_BYTES
+            self._spell_began_at = self._averaged_since = self._read_at = now
+            self._read_bytes, self._doubtful_bytes = 0.0, SOCKET_BYTES
         else:
             self._average(read, now)
         self._unsent = unsent
-        held = unsent and unsent + short.request_bytes + long.request_bytes
+        # The requests of waiting calls count only while there are unsent responses.
+        held = unsent + short.request_bytes + long.request_bytes if unsent else 0
         for identity, size in self._shared:
             sharers = self._total.sharers[identity]
             held -= size * (sharers - 1) // sharers
@@ -242,13 +255,13 @@ class Backlog:
     def _average(self, read: int, now: float) -> None:
         """Add `read` bytes to a moving average over the last RATE_SECONDS."""
         if read:
-            self._read += read
+            self._read_bytes += read
             self._read_at = now
-        if now - self._since > RATE_SECONDS:
-            kept = RATE_SECONDS / (now - self._since)
-            self._read *= kept
-            self._doubtful *= kept
-            self._since = now - RATE_SECONDS
+        if now - self._averaged_since > RATE_SECONDS:
+            kept = RATE_SECONDS / (now - self._averaged_since)
+            self._read_bytes *= kept
+            self._doubtful_bytes *= kept
+            self._averaged_since = now - RATE_SECONDS
 
     def check_input(
         self, unfinished: int, others: int, has_input: bool, clock: Callable[[], float]
@@ -261,6 +274,8 @@ class Backlog:
         wait in the socket.  Time is counted in checks, so that a pause of the member is not taken
         for one of the client.
         """
+        # `received` adds up over the slow checks.  A client keeps pace if it sends as much again as
+        # is unfinished within RATE_SECONDS.
         share = (self._slow_checks + 1) * REPORT_SECONDS / RATE_SECONDS
         if unfinished and not has_input and self.received < LITTLE_BYTES + unfinished * share:
             self._slow_checks += 1
@@ -279,12 +294,14 @@ class Backlog:
         """The seconds in which the client would read what is unsent; 0 until that can be told."""
         if self._overdue:
             return math.inf
-        return 0.0 if now - self._since < JUDGED_SECONDS else self._unsent / self._rate(now)
+        return (
+            0.0 if now - self._averaged_since < JUDGED_SECONDS else self._unsent / self._rate(now)
+        )
 
     def reader(self, now: float) -> Reader:
         if self._overdue:
             return Reader.FROZEN
-        is_new = now - self._began < RATE_SECONDS
+        is_new = now - self._spell_began_at < RATE_SECONDS
         if self._rate(now) < FROZEN_RATE:
             return Reader.NEW_FROZEN if is_new else Reader.FROZEN
         return Reader.NEW_SLOW if is_new else Reader.SLOW
@@ -296,7 +313,9 @@ class Backlog:
         only once the socket has stopped taking more.
         """
         has_paused = now - self._read_at >= JUDGED_SECONDS / 2
-        return max(self._read - self._doubtful * has_paused, 1) / (now - self._since)
+        return max(self._read_bytes - self._doubtful_bytes * has_paused, 1) / (
+            now - self._averaged_since
+        )
 
 
 class Backlogs:

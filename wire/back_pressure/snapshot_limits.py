@@ -25,7 +25,7 @@ class Transfer:
     size: int = 0  # bytes
     sent: int = 0
     waited: float = 0.0  # seconds for its receiver, before the present wait
-    waits_since: float = math.inf
+    waits_since: float = math.inf  # infinite between two sends
 
     def begin_send(self, now: float) -> None:
         self.waits_since = now

@@ -45,6 +45,7 @@ LINGER_SECONDS = 0.5  # for the client to read the last response and close; Go's
 UPLOAD_PAUSE_SECONDS = 5.0  # after which a refused client counts as having stopped sending
 
 type Turn = Callable[[], Awaitable[None]]
+"""Waits if many connections of the port have done expensive work in this pass of the loop."""
 
 # Raised when the client has disconnected, or does not read its response.
 _GONE = (trio.BrokenResourceError, trio.ClosedResourceError, trio.TooSlowError)
@@ -106,7 +107,12 @@ class _Phase(Enum):
 
 
 class _Connection:
-    """One task serves the requests.  A timer task cancels it when the client is slow or gone."""
+    """One task serves the requests.  A timer task cancels it when the client is slow or gone.
+
+    The serving task does not read while it answers, so it would not see a client disconnect.  If an
+    answer takes longer than WATCH_SECONDS, the timer task therefore reads in its place.  The
+    serving task stops that watch and waits for its end before it reads again.
+    """
 
     def __init__(
         self,
@@ -141,8 +147,8 @@ class _Connection:
         self._phase = _Phase.RECEIVING
         self._eof = False
         self._timer = ConnectionTimer()
-        self._watching = trio.CancelScope()  # ends the timer task's reading
-        self._watched: trio.Event | None = None  # while the timer reads; set when it has stopped
+        self._watch_scope = trio.CancelScope()  # ends the timer task's reading
+        self._watch_ended: trio.Event | None = None  # exists only while the timer task reads
 
     async def run(self, initial: bytes, answers_other_protocols: bool) -> None:
         self._reader.buffer += initial
@@ -201,8 +207,8 @@ class _Connection:
 
     async def _watch_for_disconnect(self) -> None:
         """Read during a slow answer, and cancel it if the client closes the connection."""
-        self._watched = watched = trio.Event()
-        with trio.CancelScope() as self._watching:
+        self._watch_ended = ended = trio.Event()
+        with trio.CancelScope() as self._watch_scope:
             try:
                 while len(self._reader.buffer) <= AHEAD_BYTES and await self._receive():
                     pass
@@ -210,8 +216,8 @@ class _Connection:
                 self._serving.cancel()
             if self._eof:  # the client may have closed its half only, and wait for the response
                 self._serving.deadline = self._now() + HALF_CLOSED_SECONDS
-        self._watched = None
-        watched.set()
+        self._watch_ended = None
+        ended.set()
 
     async def _end_when_draining(self) -> None:
         await self._draining.wait()
@@ -247,10 +253,11 @@ class _Connection:
 
     async def _read_body(self, head: Head) -> bytes:
         """Raises BadRequest, BodyTooLarge, TooManyRequests."""
-        reader, is_waiting, timed_bytes = self._reader, head.expects_continue, 0
+        reader, owes_continue = self._reader, head.expects_continue
+        timed_bytes = 0  # that had arrived when the timer was last started
         while (body := reader.read_body(head)) is None:
-            if is_waiting:
-                is_waiting = False
+            if owes_continue:
+                owes_continue = False
                 await self._writer.inform(HTTPStatus.CONTINUE)
             if reader.buffered >= timed_bytes + LARGE_BYTES:
                 timed_bytes = reader.buffered
@@ -289,9 +296,9 @@ class _Connection:
         is_whole = await self._respond(request, response or await self._handle(request))
         self._phase = _Phase.RECEIVING
         self._timer.stop()
-        if self._watched is not None:
-            self._watching.cancel()
-            await self._watched.wait()
+        if self._watch_ended is not None:
+            self._watch_scope.cancel()
+            await self._watch_ended.wait()
         return is_whole and not self._eof
 
     async def _handle(self, request: HTTPRequest) -> HTTPResponse:

@@ -34,9 +34,9 @@ LAZY_BYTES = CONNECTION_WINDOW // 16  # that may come in before h2's window is c
 _DATA, _HEADERS = int(Type.DATA), int(Type.HEADERS)
 _END_HEADERS, _END_STREAM, _ACK = int(Flag.END_HEADERS), int(Flag.END_STREAM), int(Flag.ACK)
 _LAST_HEADERS = _END_HEADERS | _END_STREAM
-# The first four bytes of a frame are its length and type.
+# A frame's first four bytes are one number, `first`: `length << 8 | type`.  The type of DATA is 0.
 _PING, _WINDOW_UPDATE = 8 << 8 | Type.PING, 4 << 8 | Type.WINDOW_UPDATE
-_TOO_LONG = MAX_FRAME_BYTES + 1 << 8
+_TOO_LONG = (MAX_FRAME_BYTES + 1) << 8
 _header_at, _pack_header = HEADER.unpack_from, HEADER.pack
 
 
@@ -44,7 +44,8 @@ class FastClientConnection[H](ClientConnection[H]):
     """A `ClientConnection` that writes and reads the usual frames without h2.
 
     Invariant: a stream with `bypassed` is not h2's.  Its whole request is sent, and no frame has
-    arrived for it.
+    arrived for it.  `bypassed` is the size of that request, which h2 has to charge to the stream's
+    window if it adopts the stream.
     """
 
     def __init__(
@@ -54,7 +55,7 @@ class FastClientConnection[H](ClientConnection[H]):
         self._queue.bypass = True
         self._initial_window = DEFAULT_WINDOW  # of a new stream; h2 is slow to look it up
         self._may_bypass = False  # the next frame may take the fast path
-        self._bypassed = 0  # bytes of DATA that h2 has not been told of
+        self._uncharged_bytes = 0  # of DATA, which h2 has yet to charge to the connection's window
 
     def _settings_changed(self) -> None:
         super()._settings_changed()
@@ -157,11 +158,11 @@ class FastClientConnection[H](ClientConnection[H]):
             elif not self._read_part(stream, first, flags, payload):
                 break
             at = end
-        self._bypassed += self.data_bytes - before
-        if self._bypassed >= LAZY_BYTES:
-            self._h2.restore_window(self._bypassed)
+        self._uncharged_bytes += self.data_bytes - before
+        if self._uncharged_bytes >= LAZY_BYTES:
+            self._h2.restore_window(self._uncharged_bytes)
             self._put_h2()
-            self._bypassed = 0
+            self._uncharged_bytes = 0
         return at
 
     def _read_control(self, first: int, payload: bytes) -> bool:
@@ -202,7 +203,10 @@ class FastClientConnection[H](ClientConnection[H]):
         """Handle the response whose first frame is at `at`; return where it ends.
 
         Nearly all responses are HEADERS, one DATA and trailers, which come together and have known
-        header blocks.  For any other kind it returns `at`.
+        header blocks.  For any other kind it returns `at`.  The offsets are:
+
+            header  block  header  message  header  block
+            at             data_at start    middle  last   end
         """
         size, stream_id = len(buffer), stream.stream_id
         first, flags, _ = _header_at(buffer, at)

@@ -43,6 +43,7 @@ TABLE_STRING_BYTES = TABLE_BYTES * 30 // 8
 MAX_REFERENCES = 2048  # indexed fields that are skipped in a block that is too large
 MAX_LITERALS = 16384  # literal fields that are skipped in a block that is too large
 LEADING_FIELDS = 32  # indexed ones that are decoded together, before their size is checked
+_SKIP = -1  # as the maximum of `_string`: only find the string's end
 _TOO_LONG = bytes(TABLE_BYTES)  # stands for any string that does not fit the table
 _SHIFTS = range(0, 7 * INTEGER_OCTETS, 7)  # of the octets after an integer's prefix
 _DYNAMIC = len(STATIC) + 1  # the first index of the dynamic table
@@ -65,7 +66,15 @@ class BlockTooLong(Exception):
 
 
 class BlockDecoder:
-    """Decodes the header blocks of one direction, and keeps its dynamic table."""
+    """Decodes the header blocks of one direction, and keeps its dynamic table.
+
+    The high bits of a field's first byte give its form, and the others begin a number, RFC 7541 §6:
+
+        1xxxxxxx  the index of a whole field in the table
+        01xxxxxx  a literal that is added to the table; the index of its name, or 0 if that follows
+        001xxxxx  a new size of the table
+        000?xxxx  a literal that is not added
+    """
 
     def __init__(self, list_bytes: int) -> None:
         """`list_bytes` limits a block's fields, as SETTINGS_MAX_HEADER_LIST_SIZE counts them."""
@@ -89,7 +98,7 @@ class BlockDecoder:
         # Nearly all fields are indexed in one byte, and come before the others.
         leading = block[: end - len(block.lstrip(_ONE_BYTE))][:LEADING_FIELDS].translate(_POSITIONS)
         fields = [*map(table.fields.__getitem__, leading)]
-        left = self._list_bytes - sum(map(table.sizes.__getitem__, leading))
+        left = self._list_bytes - sum(map(table.sizes.__getitem__, leading))  # of the limit
         at = len(leading)
         while at < end and left >= 0:
             start, first = at, block[at]
@@ -141,8 +150,8 @@ class BlockDecoder:
             else:
                 index, at = _integer(block, at, 0x3F if first & 0x40 else 0x0F)
                 name: bytes | int = self._name(index, added) if index else at
-                value_at = at if index else _string(block, at, -1)[1]
-                at = _string(block, value_at, -1)[1]
+                value_at = at if index else _string(block, at, _SKIP)[1]
+                at = _string(block, value_at, _SKIP)[1]
                 if first & 0x40:
                     added.append((name, value_at))
                 literals -= 1

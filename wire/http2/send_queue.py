@@ -143,7 +143,8 @@ class SendQueue:
             if window <= 0 and stream.size:
                 self._blocked[stream_id] = stream
                 continue
-            # A turn is one frame; a stream that is alone sends as many as are left.
+            # A turn is one frame.  A stream that is alone gets the rest of `limit`, rounded up to
+            # whole frames.
             is_alone = not (ready and self._in_turns)
             turn = max_frame * -(-(limit - put_out) // max_frame) if is_alone else max_frame
             count = min(stream.size, turn, window, connection.outbound_flow_control_window)

@@ -161,8 +161,12 @@ class IOLoop:
                 await trio.lowlevel.checkpoint()
 
     def _handle_batch(self, unread: deque[Reader], batch: list[Subscription]) -> list[Subscription]:
-        """Serve `batch`, or else read a new one; return the connections that are not served yet."""
-        loops: list[IOLoop] = []
+        """Serve `batch`, or else read a new one; return the connections that are not served yet.
+
+        After BATCH_SECONDS it stops reading and serving.  The next call gets the connections that
+        were read but not served as its `batch`, and reads nothing new.
+        """
+        loops: list[IOLoop] = []  # of any port; `flush_soon` adds those that get output meanwhile
         self._batch.loops = loops
         now, unserved = self._now, []
         until = now() + BATCH_SECONDS
@@ -239,7 +243,15 @@ _open_batch: trio.lowlevel.RunVar[_OpenBatch] = trio.lowlevel.RunVar("open batch
 
 
 class Subscription:
-    """One call of `IOLoop.feed`.  It keeps the errors of its connection from all others."""
+    """One call of `IOLoop.feed`.  It keeps the errors of its connection from all others.
+
+    It tracks which stages the receiver is owed.  `receive` makes `serve` due (`is_unserved`), and
+    also `respond` and `end_batch` (`_owes_end`).  A stage that is not due does nothing, so the loop
+    may call it more than once.
+
+    The subscription stops at the end of the stream, at an error, or when the receiver asks for it.
+    That wakes the task in `feed`, which runs the stages that are still due, and raises `error`.
+    """
 
     __slots__ = (
         "_ahead",
@@ -266,7 +278,7 @@ class Subscription:
         self._read, self._ahead = source.read, source.ahead
         self._receiver = receiver
         self._now = now
-        self._limit = READ_BYTES
+        self._limit = READ_BYTES  # for the next chunk
         self._owes_end = False
 
     def read(self, data: bytes | None = None) -> Subscription:
@@ -296,10 +308,10 @@ class Subscription:
         except Exception as error:
             self._stop(error)
         else:
-            if data is not None:
+            if data is not None:  # it is b""
                 self.is_at_end = True
                 self._stop()
-            elif size > SHORT_READ_BYTES // 2:
+            elif size > SHORT_READ_BYTES // 2:  # a long chunk does not wait for other connections
                 self.serve()
                 self.respond()
                 self._adapt_limit(size, self._now() - began)
@@ -521,7 +533,7 @@ class EpollPoller:
             await trio.lowlevel.checkpoint()
         else:
             await trio.lowlevel.wait_readable(epoll.fileno())
-        while True:
+        while True:  # closed sockets may have filled the poll's result, so poll again without them
             ready, closed_before = [], len(closed)
             for descriptor, events in epoll.poll(0, BATCH_CONNECTIONS):
                 if events == os_sockets.EPOLLIN:

@@ -30,7 +30,7 @@ OPENING_SECONDS = 10.0  # for the TLS handshake and the first bytes; etcd's hand
 # Connections that have sent nothing yet; with more, the oldest is closed.  When thousands of
 # clients connect at once, most send their first bytes only after the others have connected.
 MAX_SILENT = 20_000
-SILENT = 1024  # the same for a port that has no slot left
+MAX_SILENT_WHEN_FULL = 1024  # the same for a port that has no slot left
 PAUSE_SECONDS = 0.1  # after accepting has failed, usually because descriptors or memory are used up
 DRAIN_SECONDS = 5.0  # for open calls when the port stops
 LAST_DESCRIPTORS = 50  # the highest file descriptors, which are kept for files
@@ -93,7 +93,9 @@ class Port:
         self._slots = trio.Semaphore(
             descriptors_for_connections() if max_connections is None else max_connections
         )
-        self._last_number = max(max_descriptors() - LAST_DESCRIPTORS, max_descriptors() // 2)
+        self._first_kept_descriptor = max(
+            max_descriptors() - LAST_DESCRIPTORS, max_descriptors() // 2
+        )
         self._silent: dict[trio.CancelScope, trio.abc.Stream] = {}
         self._half_open: set[trio.CancelScope] = set()
         self._scopes: set[trio.CancelScope] = set()  # of all connections
@@ -104,7 +106,7 @@ class Port:
         self._drain_deadline = float("inf")  # Trio time at which connections close, while draining
         self.lifecycle = ConnectionLifecycle(poller_for(listeners))
         self.connections = 0
-        self.refused = 0
+        self.refused = 0  # silent connections that were closed because there were too many
 
     async def run(self, *, task_status: trio.TaskStatus[None] = trio.TASK_STATUS_IGNORED) -> None:
         """Accept connections until cancelled; then let them finish their open calls."""
@@ -130,7 +132,7 @@ class Port:
                 await listener.aclose()
 
     async def _accept(self, listener: Acceptor, connections: trio.Nursery) -> None:
-        is_short = False
+        has_warned = False
         listener.open()
         while True:
             try:
@@ -146,12 +148,12 @@ class Port:
                     raise
                 if error.errno in _PEERS_FAULT:
                     continue
-                if not is_short:
+                if not has_warned:
                     self._log.warning("cannot accept connections", error=reason(error))
-                is_short = True
+                has_warned = True
                 await trio.sleep(PAUSE_SECONDS)
             else:
-                is_short = False
+                has_warned = False
                 connections.start_soon(self._serve, stream)
 
     async def _reserve_descriptors(self, stream: trio.abc.Stream) -> None:
@@ -164,7 +166,10 @@ class Port:
         Raises:
             OSError: as if there had been no descriptor for this connection.
         """
-        if isinstance(stream, trio.SocketStream) and stream.socket.fileno() >= self._last_number:
+        if (
+            isinstance(stream, trio.SocketStream)
+            and stream.socket.fileno() >= self._first_kept_descriptor
+        ):
             await trio.aclose_forcefully(stream)
             raise OSError(errno.EMFILE, os.strerror(errno.EMFILE))
 
@@ -222,7 +227,7 @@ class Port:
 
         While the event loop is busy, a connection may have input that was not read yet: it is kept.
         """
-        while len(self._silent) >= (MAX_SILENT if self._slots.value else SILENT):
+        while len(self._silent) >= (MAX_SILENT if self._slots.value else MAX_SILENT_WHEN_FULL):
             scope, stream = next(iter(self._silent.items()))
             del self._silent[scope]
             if not has_input(stream):

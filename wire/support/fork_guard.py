@@ -82,7 +82,10 @@ _busy_run = trio.lowlevel.RunVar[_BusyRun | None]("busy run", None)
 
 
 def _begin(section: object, thread: int) -> None:
-    """A nested section does not wait, because the fork waits for the outer one."""
+    """Announce a section, and withdraw it for as long as another thread forks.
+
+    Only a thread's sole section waits.  A nested one must not: the fork waits for the outer one.
+    """
     _sections[section] = thread
     try:
         while _forks and _of_others(_forks) and [*_sections.copy().values()].count(thread) == 1:

@@ -181,5 +181,5 @@ def state_of_h2(made: ClientConnection) -> object:
         )
         for number, one in h2.streams.items()
     }
-    inbound = h2.inbound_flow_control_window - getattr(made, "_bypassed", 0)
+    inbound = h2.inbound_flow_control_window - getattr(made, "_uncharged_bytes", 0)
     return streams, inbound, h2.outbound_flow_control_window

@@ -93,7 +93,7 @@ BUGS = [
     (FAST._read_usual, "first >= _TOO_LONG", "False"),
     (FAST._read_usual, "stream_id or flags", "stream_id"),
     (FAST._read_usual, "stream_id or flags", "flags"),
-    (FAST._read_usual, "self._bypassed += ", ""),
+    (FAST._read_usual, "self._uncharged_bytes += ", ""),
     (FAST._read_control, "self._controls.spend()", ""),
     (FAST._read_part, "not flags", "True"),
     (FAST._read_part, "if informational or", "if"),

@@ -15,9 +15,9 @@ from trioetcd.wire.net.memory_network import MemoryNetwork, MemoryStream
 from trioetcd.wire.net.network import Address, RealNetwork
 from trioetcd.wire.port.listener import (
     DRAIN_SECONDS,
+    MAX_SILENT_WHEN_FULL,
     OPENING_SECONDS,
     PAUSE_SECONDS,
-    SILENT,
     Port,
     Protocols,
 )
@@ -156,9 +156,9 @@ async def test_hanging_up_half_open_is_not_worth_a_warning(server_tls: ServerTLS
 async def test_a_full_port_closes_its_oldest_silent_peer_for_a_new_one(
     autojump_clock: trio.testing.MockClock,
 ):
-    async with echo_port(max_connections=SILENT + 1) as echo:
+    async with echo_port(max_connections=MAX_SILENT_WHEN_FULL + 1) as echo:
         silent = []
-        for _ in range(SILENT):
+        for _ in range(MAX_SILENT_WHEN_FULL):
             silent.append(await echo.connect())
             await trio.testing.wait_all_tasks_blocked()
         assert await speaks(await echo.connect(), REQUEST) == b"1:" + REQUEST
@@ -171,8 +171,8 @@ async def test_a_full_port_closes_its_oldest_silent_peer_for_a_new_one(
 async def test_no_client_is_dropped_when_thousands_connect_before_any_speaks(
     mock_clock: trio.testing.MockClock,
 ):
-    async with echo_port(max_connections=4 * SILENT) as echo:
-        streams = [await echo.connect() for _ in range(2 * SILENT)]
+    async with echo_port(max_connections=4 * MAX_SILENT_WHEN_FULL) as echo:
+        streams = [await echo.connect() for _ in range(2 * MAX_SILENT_WHEN_FULL)]
         await trio.testing.wait_all_tasks_blocked()
         for stream in streams:
             assert await speaks(stream, REQUEST) == b"1:" + REQUEST

@@ -241,7 +241,7 @@ async def test_a_port_that_never_served_leaves_its_address_free():
 
 
 async def test_a_peer_with_unread_input_is_not_closed_as_silent(monkeypatch: pytest.MonkeyPatch):
-    monkeypatch.setattr("trioetcd.wire.port.listener.SILENT", 2)
+    monkeypatch.setattr("trioetcd.wire.port.listener.MAX_SILENT_WHEN_FULL", 2)
     echo = EchoPort()
     async with served(Protocols(echo.http2, echo.http1)) as (port, address):
         with clients(address, MANY, REQUEST) as connected:
