@@ -37,7 +37,7 @@ class Layer:
         self.order: list[bytes] = []
         self.others = 0  # changes of the other buckets, repeated ones included
         self.removes_rows = False  # of bucket KEY
-        self.bytes = 0
+        self.bytes = 0  # of memory, with ROW_BYTES for each change
 
     def __len__(self) -> int:
         return sum(map(len, self.buckets.values()))
@@ -83,8 +83,9 @@ class Backend:
 
     def __init__(self, engine: Engine) -> None:
         self.engine = engine
+        # Long reads compare these counters to notice that the rows have changed under them.
         self.generation = 0  # grows whenever rows of bucket KEY disappear
-        self.reloads = 0
+        self.reloads = 0  # grows whenever another database takes the place of this one
         self.reload()
 
     def reload(self) -> None:
@@ -93,7 +94,7 @@ class Backend:
         self.generation += 1
         self.reloads += 1
         self.is_whole = True
-        self.has_wrong_row = False  # see `wrong_row`
+        self.has_wrong_row = False  # a row has differed from the key index
         self.listed = RowCache()  # for ranges that `RangeCursor` reads in one step
         self._pending = Layer()
         self._committing: Layer | None = None
@@ -148,7 +149,12 @@ class Backend:
 
     @property
     def shows_committed_rows(self) -> bool:
-        """Whether reads of bucket KEY see all of the engine's rows, and then uncommitted ones."""
+        """Whether reads of bucket KEY see all of the engine's rows, and then uncommitted ones.
+
+        Only then can a scan compare the rows before `first_uncommitted_row` with the engine's
+        checksum.  It is false while a removal is uncommitted, or the engine already shows the rows
+        of a commit that has not finished.
+        """
         if self.has_uncommitted_removals:
             return False
         first = self.first_uncommitted_row

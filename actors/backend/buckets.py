@@ -60,7 +60,7 @@ def is_quota(row: tuple[bytes, bytes]) -> bool:
 
 MAX_KEY_BYTES = 511  # of any row; LMDB's limit
 MAX_NAME_BYTES = 32_768  # of a user or a role; bbolt's largest key, and so etcd's longest name
-BUCKETS = (AUTH_USERS, AUTH_ROLES)  # buckets whose keys are names
+KEYED_BY_NAME = (AUTH_USERS, AUTH_ROLES)  # buckets whose keys are names
 _DIGEST = b"\xff"
 
 

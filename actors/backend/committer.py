@@ -169,6 +169,7 @@ class Committer:
         """Copy a part of what a slow snapshot reads, if a snapshot needs it.
 
         `written` is the size of the last commit, and `quota` the database's limit, both in bytes.
+        A negative quota is none.  Close below the quota, all snapshots are copied completely.
         """
         if written and 0 <= quota - self._engine.size() < QUOTA_COMMITS * max(written, BATCH_BYTES):
             await self._release_snapshots()  # the pages that they keep would raise NOSPACE

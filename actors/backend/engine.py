@@ -1,6 +1,6 @@
 """Database engine: the interface that the backend uses, and an implementation in memory.
 
-A write has three parts.  The first and the last may block in a database on disk, so they run on a
+A write has three parts.  The first and the last may block in a database on disk, so they run on an
 executor.  The part between them runs on the event loop: it works in memory and never waits for a
 sync.
 """

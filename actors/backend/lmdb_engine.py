@@ -70,7 +70,20 @@ STAND_IN_MAP_BYTES = 1 << 20
 
 
 class LMDBEngine:
-    """An Engine on disk.  `begin`, `commit` and `abort` must run on the same thread."""
+    """An Engine on disk.  `begin`, `commit` and `abort` must run on the same thread.
+
+    Three kinds of database can replace the open one: the compact copy of a defragmentation, a
+    received database, and the empty stand-in for a damaged one.  All take the same steps:
+
+    1. The replacement is opened under its own name, as `_prepared`.  A stand-in skips this step.
+    2. It gets the database's name, and becomes `_installed`.  Reads still see the old file.  For a
+       stand-in, which has no name, the damaged file is renamed away instead.
+    3. `_switch_to_installed` makes it `_opened`, without blocking.  The old file joins `_retired`
+       once no snapshot reads it.
+    4. The next `begin` syncs the directory, unless `sync_swap` has, and closes the retired files.
+
+    `swap`, `adopt` and `quarantine` do step 3, and first step 2 if the caller has left that out.
+    """
 
     def __init__(
         self,
@@ -94,12 +107,15 @@ class LMDBEngine:
         self._path = directory / name
         self.name = str(self._path)
         self.damage = ""
+        self.has_failed_to_count = False
+        self._bytes_in_use = 0
+        self._counted_commit: tuple[OpenDatabase, int] | None = None  # that those bytes belong to
         self._quarantine_path = directory / (name + DAMAGED_SUFFIX)
         self._defragmented = directory / (name + ".defrag")
         self._copy = directory / COPY_NAME
         self._prepared: OpenDatabase | None = None  # the database that will replace this one
         self._installed: OpenDatabase | None = None  # replaces it on disk, but not yet for reads
-        self._is_renamed = fsync  # the name is not durable yet; at first this is not known
+        self._needs_directory_sync = fsync  # at first, the name is not known to be durable
         self._fsync = fsync
         self._log = log or NullLog()
         self._map_bytes = map_bytes or FIRST_MAP_BYTES
@@ -141,10 +157,11 @@ class LMDBEngine:
         self._opened = opened
         self._checksums = opened.checksums
         self._environment, self._databases = opened.environment, opened.databases
-        self._read = self._reader()
-        self._visible_sums = opened.checksums.sums
+        self._read = self._reader()  # serves all reads until `renew`
+        self._visible_sums = opened.checksums.sums  # of the rows that `_read` sees
         self._write: lmdb.Transaction[bytes] | None = None
-        # By transaction number: a snapshot may begin just before or after a commit on the executor.
+        # The sums of the last two commits, by transaction number.  A snapshot may begin just before
+        # or just after a commit on the executor, so it looks up those of its own transaction.
         self._recent_sums = {self._read.id(): opened.checksums.sums}
 
     # -- Reads
@@ -279,16 +296,14 @@ class LMDBEngine:
 
     def size_in_use(self) -> int:
         """Counted once for each commit, because every Status call needs it."""
-        state = self._opened, self._environment.info()["last_txnid"]
-        if state != self._in_use[0]:
+        commit = self._opened, self._environment.info()["last_txnid"]
+        if commit != self._counted_commit:
             try:
-                self._in_use = state, self._count_bytes_in_use()
+                self._bytes_in_use = self._count_bytes_in_use()
             except lmdb.Error:
-                self._in_use, self.has_failed_to_count = (state, self._in_use[1]), True
-        return self._in_use[1]
-
-    _in_use: tuple[object, int] = None, 0
-    has_failed_to_count = False
+                self.has_failed_to_count = True
+            self._counted_commit = commit
+        return self._bytes_in_use
 
     def _count_bytes_in_use(self) -> int:
         pages = 2  # the two meta pages
@@ -337,6 +352,7 @@ class LMDBEngine:
         Raises:
             OSError: there is no address space for two maps.
         """
+        # While there is damage, the open database is a stand-in, whose map is far too small.
         map_bytes = max(self._opened.map_bytes, self._map_bytes if self.damage else 0)
         return open_environment(path, map_bytes, sums, fsync=self._fsync)
 
@@ -377,7 +393,7 @@ class LMDBEngine:
             self._retire(opened)
             database_link.follow(path, None if self.damage else self._path, self._log)
             raise
-        self._installed, self._is_renamed = opened, True
+        self._installed, self._needs_directory_sync = opened, True
 
     def _switch_to_installed(self, damage: str = "") -> None:
         assert self._installed is not None
@@ -396,8 +412,8 @@ class LMDBEngine:
         sync_large_file(self._opened.file)
 
     def sync_swap(self) -> None:
-        if self._is_renamed:
-            self._is_renamed = False  # a failed sync is not repeated
+        if self._needs_directory_sync:
+            self._needs_directory_sync = False  # a failed sync is not repeated
             sync_directory(self._path.parent)
 
     # -- Damage
@@ -426,7 +442,7 @@ class LMDBEngine:
                 self._log.info(
                     "replaced an earlier damaged database", path=str(self._quarantine_path)
                 )
-        self._installed, self._is_renamed = self._open_stand_in(), True
+        self._installed, self._needs_directory_sync = self._open_stand_in(), True
 
     def quarantine(self) -> None:
         if self._installed is None:

@@ -75,9 +75,8 @@ class OpenDatabase:
         more = self.map_bytes
         while more > MIN_MAP_GROWTH_BYTES and not os_processes.is_mappable(more):
             more //= 2
-        if not os_processes.is_mappable(
-            more
-        ):  # LMDB would unmap the file first, and then have no map
+        # Checked here, because LMDB would unmap the file first, and then have no map.
+        if not os_processes.is_mappable(more):
             raise OSError(f"the database cannot grow: {NO_ADDRESS_SPACE}")
         self.environment.set_mapsize(self.map_bytes + more)
         self.map_bytes += more
@@ -102,14 +101,13 @@ def open_environment(path: Path, map_bytes: int, sums: Sums | None, *, fsync: bo
     while map_bytes < 2 * size:
         map_bytes *= 2
     least = size + MIN_MAP_GROWTH_BYTES
-    while map_bytes > least and not os_processes.is_mappable(
-        2 * map_bytes
-    ):  # half is for other uses
+    # The map may take half of the free address space.  The rest is for other uses.
+    while map_bytes > least and not os_processes.is_mappable(2 * map_bytes):
         map_bytes = max(map_bytes // 2, least)
     try:
         allocate(lock_of(path), LOCK_BYTES)
         with _name_for_lmdb(path) as name, ExitStack() as on_failure:
-            if name != path:
+            if name != path:  # then the table of readers next to the file is not the one in use
                 on_failure.enter_context(_keeping_others_out(path))
             environment = lmdb.open(
                 str(name),
@@ -211,7 +209,13 @@ type Retire = Callable[[Closeable], None]
 
 
 class LMDBSnapshot:
-    """A Snapshot of an LMDB file."""
+    """A Snapshot of an LMDB file.
+
+    It begins with a read transaction on the database.  If it is slow, `begin_copy` gives it a
+    `copy`, which the committer advances.  When that is complete, `after_copy_step` moves the
+    transaction to the copy, and `rows` continues there after its last row.  A snapshot that was
+    closed or aborted has no transaction, and `rows` raises Refused.
+    """
 
     def __init__(
         self, opened: OpenDatabase, retire: Retire, name: str, sums_at: Callable[[int], Sums | None]
@@ -221,15 +225,15 @@ class LMDBSnapshot:
         self.copy: SnapshotCopy | None = None  # the copy while it is being made
         self._retire = retire
         self._abort_reason = "the snapshot is closed"
-        transaction = self._read(opened)
-        self._sums = sums_at(transaction.id())
+        transaction = self._begin_reading(opened)
+        self._sums = sums_at(transaction.id())  # None: no commit of ours has this number
         self.size = opened.size()  # after the transaction began, since a commit may end at any time
         # Commits write the two meta pages in turn, so this one is unchanged until the second commit
         # from now.
         at = transaction.id() % META_PAGES * opened.page_bytes
         self.meta = os_files.read_at(opened.file, opened.page_bytes, at)
 
-    def _read(self, opened: OpenDatabase) -> lmdb.Transaction[bytes]:
+    def _begin_reading(self, opened: OpenDatabase) -> lmdb.Transaction[bytes]:
         self.opened = opened
         self._transaction: lmdb.Transaction[bytes] | None = opened.environment.begin()
         opened.snapshots[self] = None
@@ -290,7 +294,7 @@ class LMDBSnapshot:
         elif must or self.opened.size() - self.size > free:
             self.abort(f"only {free} bytes are free on the database's disk")
 
-    def copied(self) -> None:
+    def after_copy_step(self) -> None:
         """Continue after a step of the copy: read the copy if it is complete."""
         copy = self.copy
         if copy is None:
@@ -300,7 +304,7 @@ class LMDBSnapshot:
         elif copy.opened is not None:
             self.copy = None
             self._close_transaction()
-            self._read(copy.opened)
+            self._begin_reading(copy.opened)
 
     def abort(self, reason: str) -> None:
         self._abort_reason = (
@@ -354,7 +358,7 @@ class SnapshotCopy:
             end = min(self._at + size, self._size)
             while self._at < end:
                 copied = copy_piece(self._source.file, self._file, self._at, end - self._at)
-                self._at += copied or end  # the last pages may never have been written
+                self._at += copied or end  # 0 at the file's end; later pages were never written
             is_complete = self._at >= self._size
             if is_complete:
                 self._restore_meta_pages()
@@ -367,13 +371,13 @@ class SnapshotCopy:
             self.failure = str(error)
 
     def settle(self) -> None:
-        self._snapshot.copied()
+        self._snapshot.after_copy_step()
 
     def _restore_meta_pages(self) -> None:
         """Make both meta pages of the copy describe the snapshot's transaction."""
         page_bytes = self._source.page_bytes
         for number in range(META_PAGES):
-            page = number.to_bytes(8, "little") + self._meta[8:]
+            page = number.to_bytes(8, "little") + self._meta[8:]  # a page begins with its number
             durable_files.write_all(self._file, page, number * page_bytes)
         durable_files.truncate(self._file, self._size)
 

@@ -33,8 +33,7 @@ NO_PAGE = (1 << 64) - 1  # the root of an empty tree
 META_PAGES = 2
 TREES = (*ALL, checksums.TREE)  # the named databases
 
-# Magic, version, map size, free list, main tree, last page, transaction.
-META_RECORD = struct.Struct("<16xII8xQ48s48sQQ")
+META_RECORD = struct.Struct("<16xII8xQ48s48sQQ")  # the fields of `MetaRecord`
 _TREE = struct.Struct("<IHHQQQQQ")
 PAGE = struct.Struct("<QHHHH")  # number, pad, flags, lower, upper
 OVERFLOW = struct.Struct("<QHHI")  # number, pad, flags, pages
@@ -46,6 +45,23 @@ BRANCH, LEAF, LARGE, _IS_META = 0x01, 0x02, 0x04, 0x08  # flags of a page
 VALUE_ELSEWHERE, IS_TREE = 0x01, 0x02  # flags of a node
 _TREE_FLAGS, _INTEGER_KEYS = 0x7E, 0x08  # the free list's other flags are the environment's
 MAX_DEPTH = 32  # LMDB's limit
+_ROWS = 0  # no kind of page, so rows can be counted together with pages
+
+
+class MetaRecord(NamedTuple):
+    """The contents of a meta page.  The two trees are still encoded."""
+
+    magic: int
+    version: int
+    map_bytes: int
+    free_list: bytes
+    main_tree: bytes
+    last_page: int
+    transaction: int
+
+    @staticmethod
+    def at(data: bytes | mmap, position: int) -> MetaRecord:
+        return MetaRecord(*META_RECORD.unpack_from(data, position))
 
 
 class Tree(NamedTuple):
@@ -92,54 +108,63 @@ def _page_size(data: bytes | mmap) -> int:
     if not is_meta(data, 0):
         if any(is_meta(data, size) for size in PAGE_SIZES):
             raise damaged("page 0 is not a meta page")
-        if len(data) < META_RECORD.size or META_RECORD.unpack_from(data)[0] != MAGIC:
+        if len(data) < META_RECORD.size or MetaRecord.at(data, 0).magic != MAGIC:
             raise DatabaseDamaged("is not an LMDB database")
         raise UnusableDatabase(
-            f"was written by an LMDB with data version {META_RECORD.unpack_from(data)[1]}; "
+            f"was written by an LMDB with data version {MetaRecord.at(data, 0).version}; "
             f"this release reads version {DATA_VERSION} (LMDB 0.9)"
         )
-    page_bytes = Tree.of(META_RECORD.unpack_from(data)[3]).pad
+    page_bytes = Tree.of(MetaRecord.at(data, 0).free_list).pad
     if page_bytes not in PAGE_SIZES:
         raise damaged(f"its page size of {page_bytes} bytes is invalid")
     return page_bytes
 
 
 def is_meta(data: bytes | mmap, at: int) -> bool:
-    return (
-        at + META_RECORD.size <= len(data)
-        and META_RECORD.unpack_from(data, at)[:2] == (MAGIC, DATA_VERSION)
-        and PAGE.unpack_from(data, at)[2] == _IS_META
-    )
+    if at + META_RECORD.size > len(data):
+        return False
+    meta = MetaRecord.at(data, at)
+    _, _, flags, _, _ = PAGE.unpack_from(data, at)
+    return (meta.magic, meta.version, flags) == (MAGIC, DATA_VERSION, _IS_META)
 
 
 class DatabaseFile:
-    """One walk through the trees of a file's last commit.  All methods raise DatabaseDamaged."""
+    """One walk through the trees of a file's last commit.  All methods raise DatabaseDamaged.
+
+    Each tree can be read only once, because a page that is reached twice counts as damage.  Trees
+    are walked from their last leaf to their first, as the scrub needs it.  Throughout, `at` is a
+    page's position in the file, and `node` an offset within that page.
+    """
 
     def __init__(self, data: bytes | mmap) -> None:
         self._data = data
         self._page_bytes = _page_size(data)
         self._pages = len(data) // self._page_bytes
         self._seen = bytearray(self._pages)  # 1 for pages that were reached
-        self._counts: Counter[int] = Counter()  # of the present tree: pages by kind; 0: rows
-        self.transaction, self._last_page, self._free, main = self._newest_meta()
+        self._counts: Counter[int] = Counter()  # of the present tree: pages by kind, and _ROWS
+        meta = self._newest_meta()
+        self.transaction, self._last_page = meta.transaction, meta.last_page
+        self._free, main = Tree.of(meta.free_list), Tree.of(meta.main_tree)
         self._trees = {name: Tree.of(row) for name, row in self._rows(main, IS_TREE)}
         names = {name.encode() for name in TREES}
+        # An older file may lack a tree, and a newer one may have more.  Both at once is damage.
         if self._trees.keys() - names and names - self._trees.keys():
             raise damaged("a B-tree has an unexpected name")
 
-    def _newest_meta(self) -> tuple[int, int, Tree, Tree]:
+    def _newest_meta(self) -> MetaRecord:
         if self._pages < META_PAGES:
             raise damaged("the file is truncated within its first two pages")
         if not is_meta(self._data, self._page_bytes):
             raise damaged("page 1 is not a meta page")
-        even, odd = (META_RECORD.unpack_from(self._data, at) for at in (0, self._page_bytes))
+        even, odd = (MetaRecord.at(self._data, at) for at in (0, self._page_bytes))
         # Commits write the pages in turn; a new file has 0 in both.
-        if (even[-1], odd[-1]) != (0, 0) and (even[-1] % 2 or abs(even[-1] - odd[-1]) != 1):
+        is_new = even.transaction == odd.transaction == 0
+        if not is_new and (even.transaction % 2 or abs(even.transaction - odd.transaction) != 1):
             raise damaged("its meta pages have inconsistent transaction numbers")
-        *_, free, main, last_page, transaction = odd if odd[-1] > even[-1] else even
-        if Tree.of(free).pad != self._page_bytes:
+        newest = odd if odd.transaction > even.transaction else even
+        if Tree.of(newest.free_list).pad != self._page_bytes:
             raise damaged("its meta pages have different page sizes")
-        return transaction, last_page, Tree.of(free), Tree.of(main)
+        return newest
 
     # -- Trees
 
@@ -194,7 +219,10 @@ class DatabaseFile:
                 yield self._row(at, node, flags)
 
     def _leaves(self, tree: Tree, before: bytes | None) -> Iterator[tuple[int, tuple[int, ...]]]:
-        """Yield the position and the nodes of each leaf, the last first, without later keys."""
+        """Yield the position and the nodes of each leaf, the last first.
+
+        Keys from `before` on are left out.  Only a walk over the whole tree checks its counts.
+        """
         is_free_list = tree is self._free
         counts = self._counts
         counts.clear()
@@ -207,8 +235,9 @@ class DatabaseFile:
         if tree.depth:
             order = -1 if is_free_list else 1  # little-endian numbers compare from their end
             yield from self._subtree(tree.root, tree.depth, b"", None, before, order)
-        found = counts[BRANCH], counts[LEAF], counts[LARGE], counts[0]
-        if before is None and found != tree[3:7]:
+        found = counts[BRANCH], counts[LEAF], counts[LARGE], counts[_ROWS]
+        expected = tree.branch_pages, tree.leaf_pages, tree.large_pages, tree.rows
+        if before is None and found != expected:
             raise damaged(f"the tree at page {tree.root} has lost or gained rows or pages")
 
     def _subtree(
@@ -220,13 +249,16 @@ class DatabaseFile:
         before: bytes | None,
         order: int,
     ) -> Iterator[tuple[int, tuple[int, ...]]]:
-        """Like `_leaves`, below a page to which searches for low <= key < high lead."""
+        """Like `_leaves`, below a page to which searches for low <= key < high lead.
+
+        `order` is the step with which a key is sliced for comparisons: 1, or -1 to reverse it.
+        """
         at, nodes = self._nodes(number, BRANCH if depth > 1 else LEAF)
         if depth == 1:
             first, last = self._key(at, nodes[0])[::order], self._key(at, nodes[-1])[::order]
             if not low <= first <= last or (high is not None and last >= high):
                 raise damaged(f"the keys of page {number} are out of order")
-            self._counts[0] += len(nodes)
+            self._counts[_ROWS] += len(nodes)
             if before is not None and last >= before:
                 nodes = tuple(node for node in nodes if self._key(at, node) < before)
             if nodes:
@@ -237,9 +269,11 @@ class DatabaseFile:
         if min(nodes) + used != self._page_bytes:
             raise damaged(f"page {number} has an invalid node")
         for position in reversed(range(len(nodes))):
+            # A branch's first node has no key of its own.
             key = self._key(at, nodes[position])[::order] if position else low
             if before is None or key < before:
-                child = children[position][0] | children[position][1] << 32
+                low_bits, high_bits, _ = children[position]
+                child = low_bits | high_bits << 32
                 yield from self._subtree(child, depth - 1, key, high, before, order)
             high = key
 
@@ -284,7 +318,7 @@ class DatabaseFile:
     def _large(self, number: int, size: int) -> int:
         """Check a value that has pages of its own, and return its position."""
         at = self._page(number, LARGE)
-        pages = OVERFLOW.unpack_from(self._data, at)[3]
+        _, _, _, pages = OVERFLOW.unpack_from(self._data, at)
         rest = slice(number + 1, number + pages)
         if (
             pages * self._page_bytes < PAGE.size + size

@@ -19,7 +19,6 @@ from trioetcd.actors.backend.lmdb_format import (
     LARGE,
     LEAF,
     META_PAGES,
-    META_RECORD,
     NO_PAGE,
     NODE,
     NUMBER,
@@ -27,6 +26,7 @@ from trioetcd.actors.backend.lmdb_format import (
     PAGE,
     PAGE_SIZES,
     VALUE_ELSEWHERE,
+    MetaRecord,
     Tree,
     is_meta,
 )
@@ -55,15 +55,17 @@ class DamagedFile:
     def commits(self) -> list[Commit]:
         """The last two commits, the newest first: LMDB reuses no page of either.
 
-        Without meta pages, the newest lists of trees that any page has.
+        Without valid meta pages, every page is tried as a main tree, and the two with the highest
+        log index count.
         """
-        found: list[tuple[int, Commit]] = []
+        found: list[tuple[int, Commit]] = []  # each with a number that is higher if it is newer
         for number in range(META_PAGES):
             page = self._read(number * self._page_bytes, self._page_bytes)
             if is_meta(page, 0):
-                *_, free, main, _, transaction = META_RECORD.unpack_from(page)
-                if commit := self._commit(Tree.of(main).root, transaction):
-                    found.append((transaction, commit._replace(free_list=Tree.of(free).root)))
+                meta = MetaRecord.at(page, 0)
+                if commit := self._commit(Tree.of(meta.main_tree).root, meta.transaction):
+                    free_list = Tree.of(meta.free_list).root
+                    found.append((meta.transaction, commit._replace(free_list=free_list)))
         if not found:
             commits = filter(None, map(self._commit, range(self._size // self._page_bytes)))
             found = [(self._applied_index(commit), commit) for commit in commits]
@@ -117,6 +119,7 @@ class DamagedFile:
         return int.from_bytes(meta.get(CONSISTENT_INDEX, b""), "big") if is_right else 0
 
     def _below(self, number: int, seen: set[int]) -> Iterator[Row | None]:
+        """Like `rows`, below a page.  `seen` keeps a damaged branch from leading in a circle."""
         if number == NO_PAGE:
             return
         kind, page, nodes = self._page(number)
@@ -159,5 +162,7 @@ class DamagedFile:
     def _large(self, number: int, size: int) -> bytes:
         at = number * self._page_bytes
         data = self._read(at, PAGE.size + size) if at + size < self._size else b""
-        is_valid = len(data) >= PAGE.size and OVERFLOW.unpack_from(data)[:3:2] == (number, LARGE)
-        return data[PAGE.size :] if is_valid else b""
+        if len(data) < PAGE.size:
+            return b""
+        own, _, kind, _ = OVERFLOW.unpack_from(data)
+        return data[PAGE.size :] if own == number and kind == LARGE else b""

@@ -28,7 +28,9 @@ class RowCache:
     """Rows by revision, framed.  A full cache is cleared.
 
     Most pages of a long listing are read only once.  So a new list is kept as it is, and its rows
-    are framed when they are read again.
+    are framed when they are read again.  A *list* is the rows of one request.  It waits in `_new`
+    under its first and its last entry, and moves to `_rows` when another request begins or ends
+    with one of the two.
     """
 
     def __init__(self) -> None:
@@ -66,7 +68,7 @@ class RowCache:
             self._frame(entries[-1])
         found = list(map(self._rows.get, entries))
         size = sum(map(len, filter(None, found)))
-        if size > max_bytes and len(found) > 1:
+        if size > max_bytes and len(found) > 1:  # the cached rows alone are too many
             sizes = list(accumulate([len(row or b"") for row in found]))
             return self.rows(entries[: bisect_right(sizes, max_bytes) or 1], max_bytes, read)
         if all(found):
@@ -78,10 +80,10 @@ class RowCache:
         if len(new) == len(missing):
             self._reserve(kvs)
             self._rows.update(zip(missing, new, strict=True))
-        else:
+        else:  # `read` has stopped early, so the result ends before the first unread row
             del found[entries.index(missing[len(new)]) :]
             size = sum(map(len, filter(None, found)))
-        if size:
+        if size:  # some rows were cached, so the new ones fill the gaps between them
             rest = iter(new)
             new = [row or next(rest) for row in found]
         return new, size + new_size

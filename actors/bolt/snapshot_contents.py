@@ -19,13 +19,13 @@ from trioetcd.actors.backend.buckets import (
     AUTH,
     AUTH_ROLES,
     AUTH_USERS,
-    BUCKETS,
     BUMPED_REVISION,
     CLUSTER,
     CONF_STATE,
     CONSISTENT_INDEX,
     FINISHED_COMPACTION,
     KEY,
+    KEYED_BY_NAME,
     LEASE,
     MAX_KEY_BYTES,
     MEMBERS,
@@ -68,7 +68,7 @@ def buckets_of(snapshot: Snapshot, storage_version: str) -> Iterator[tuple[bytes
             yield META.encode(), sorted(meta.items())
         elif name == ALARM:
             yield ALARM.encode(), [row for row in snapshot.rows(ALARM) if not is_quota(row)]
-        elif name in BUCKETS:
+        elif name in KEYED_BY_NAME:
             yield name.encode(), _by_name(snapshot.rows(name))
         else:
             yield name.encode(), snapshot.rows(name)
@@ -150,7 +150,7 @@ def _for_new_cluster(bucket: str, rows: list[Row]) -> list[Row]:
     if bucket in (AUTH_USERS, AUTH_ROLES):
         rows = [_readable(bucket, row) for row in rows]
     _check(bucket, rows)
-    if bucket in BUCKETS:
+    if bucket in KEYED_BY_NAME:
         return [(name_key(name), value) for name, value in rows]
     longest = max((len(key) for key, _ in rows), default=0)
     if longest > MAX_KEY_BYTES:
@@ -187,7 +187,7 @@ def is_valid_row(bucket: str, row: Row) -> bool:
     """Return whether a member could load this row of a damaged database."""
     key, value = row
     try:
-        if bucket in BUCKETS:
+        if bucket in KEYED_BY_NAME:
             key = name_of(row)
         _CHECKS[META if bucket == ALARM and is_quota(row) else bucket](key, value)
     except DecodeError, ValueError, KeyError:  # there is no check of the membership

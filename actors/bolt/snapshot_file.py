@@ -20,7 +20,7 @@ from trioetcd.wire import version as versions
 from trioetcd.wire.support.crc import crc32c
 
 DIGEST_BYTES = 32
-SECTOR_BYTES = 512  # every page size is a multiple of it; otherwise the file has a digest
+SECTOR_BYTES = 512  # every page size is a multiple of it, so a digest shows as the remainder
 READ_BYTES = 1 << 20
 PIECE_BYTES = 128 << 10  # of a file, made in one step: less than a millisecond
 MAX_DEFECTS = 100  # listed in a message; a file may have one for each of its pages
@@ -164,4 +164,6 @@ def _count(rows: list[Row], alive: set[bytes]) -> int:
             alive.discard(key_of(keyvalue))
         else:
             alive.add(key_of(keyvalue))
-    return parse_row_key(rows[-1][0])[0]
+    last_row, _ = rows[-1]
+    revision, _, _ = parse_row_key(last_row)
+    return revision

@@ -116,7 +116,7 @@ class BoltWriter:
 
     def pages(self) -> Iterator[bytes]:
         """Yield the file as whole pages: a few kilobytes, or one row's value, at a time."""
-        meta = Meta(PAGE_BYTES, self._root, FREELIST_PAGE, self._numbers.next, 2)
+        meta = Meta(PAGE_BYTES, self._root, FREELIST_PAGE, self._numbers.next, transaction=2)
         yield encode_meta(0, meta)
         yield encode_meta(1, meta._replace(transaction=1))
         yield encode_freelist(FREELIST_PAGE).ljust(PAGE_BYTES, b"\0")
@@ -149,7 +149,7 @@ def _cut(leaves: Iterator[array[int]], rows: Iterable[Row]) -> Iterator[Leaf]:
     for count in next(leaves):
         found = list(islice(rest, count))
         key, value = found[0] if found else (b"", b"")
-        # Only the size of a lone row matters: several are in one page.
+        # The size only decides on overflow pages, which a leaf of several rows never needs.
         yield key, ELEMENT_BYTES + len(key) + len(value), found
     # Only the end of the rows shows whether they were intact, and the counts stop just before it.
     surplus = sum(1 for _ in rest)
@@ -169,7 +169,7 @@ def _trees(
         if is_all:
             roots.append((name, encode_inline(first)))
         else:
-            root = yield from _tree(cut(chain(first, rest)), numbers, 0)
+            root = yield from _tree(cut(chain(first, rest)), numbers, flags=0)
             roots.append((name, BUCKET_HEADER.pack(root, 0)))
     return (yield from _tree(cut(roots), numbers, BUCKET))
 
@@ -188,7 +188,7 @@ def _first_rows(rows: Iterator[Row]) -> tuple[list[Row], bool]:
 def _tree(leaves: Iterable[Leaf], numbers: _PageNumbers, flags: int) -> Generator[Page, None, int]:
     """Yield the pages of one tree.  Returns its root."""
     parent = _OpenBranch()
-    levels = [parent]
+    levels = [parent]  # the open branch at each height, the lowest first
     for key, size, rows in leaves:
         number, overflow = numbers.allocate(size)
         # While the file is laid out, only `BoltWriter.layout` has to see a page from time to time.
@@ -198,13 +198,15 @@ def _tree(leaves: Iterable[Leaf], numbers: _PageNumbers, flags: int) -> Generato
             parent.add((key, number))
         else:
             yield from _add_to_parent(levels, 0, (key, number), numbers)
+    # Close the open branches from the bottom up, until the top one has a single child: the root.
     height = 0
     while height < len(levels) - 1 or len(levels[height].children) > 1:
         branch = levels[height].close(numbers, keep=0)
         yield branch
         yield from _add_to_parent(levels, height + 1, _child(branch), numbers)
         height += 1
-    return levels[height].children[0][1]
+    _, root = levels[height].children[0]
+    return root
 
 
 class _OpenBranch:

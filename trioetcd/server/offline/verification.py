@@ -27,11 +27,11 @@ from trioetcd.actors.backend.buckets import (
     AUTH,
     AUTH_ROLES,
     AUTH_USERS,
-    BUCKETS,
     CLUSTER,
     CONSISTENT_INDEX,
     FINISHED_COMPACTION,
     KEY,
+    KEYED_BY_NAME,
     LEASE,
     MEMBERS,
     MEMBERS_REMOVED,
@@ -248,7 +248,7 @@ def _row(bucket: str, row: Row) -> str:
     key, value = row
     if bucket != KEY:
         if bucket in USERS:
-            return _shown(name_of(row) if bucket in BUCKETS else key)
+            return _shown(name_of(row) if bucket in KEYED_BY_NAME else key)
         return f"{_shown(key)}={value[:80]!r}"
     try:
         kv = mvccpb.KeyValue.FromString(value)
