@@ -129,6 +129,12 @@ class CatchUp:
     """All watchers that read history.
 
     Invariant: a watcher is BEHIND exactly if it is in `_new`, in `_queue` or in `_round`.
+
+    A watcher begins in `_new`, where the index is asked for the events that it has missed.  If
+    there are too many keys or events for that, it moves to `_queue`, and from there into a round.
+    A `step` looks up new watchers or reads for the round, and does both only if the lookups have
+    merely queued all new watchers.  It reports the watchers that leave in its result, and the
+    caller gives them their next state.
     """
 
     def __init__(self) -> None:
@@ -137,10 +143,10 @@ class CatchUp:
         self._round: dict[Watcher, None] = {}
         self._interests = Interests()  # interests of the watchers in the round
         self._at = 0  # the next revision that the round reads
-        self._sub = 0  # where to continue in a revision that has more changes than a step reads
-        self._touched: list[Interest] = []  # interests with events of such a revision
-        self._steps_left = 0
-        self._lookups = 0  # steps since the last one of a round
+        self._sub = 0  # the next sub-revision, if `_at` has more changes than a step reads; else 0
+        self._touched: list[Interest] = []  # those with unsent events of that revision
+        self._steps_left = 0  # of the round
+        self._lookups = 0  # steps with lookups since a round last read
         self._limit = FIRST_CHANGES  # changes to read in the next step
 
     def __len__(self) -> int:
@@ -183,6 +189,7 @@ class CatchUp:
         changes = store.events(self._at, last, limit, self._sub)
         matched = self._interests.gather(changes, previous)
         matches = sum([len(interest.events) for interest in matched])
+        # A step's cost is the largest of what it has read, matched, or gathered for one interest.
         self._adapt(max([_size(changes), MATCH_BYTES * matches, *map(_gathered, matched)]))
         self._touched += matched
         # A revision with more changes than one step reads is gathered over several steps, and then
@@ -228,10 +235,10 @@ class CatchUp:
                 lookup = lookups[wanted] = _find_missed(watcher, store, now, previous)
                 cost += lookup.cost
             missed, reached = lookup.missed, lookup.reached
-            if reached is None:
+            if reached is None:  # the index cannot help
                 self._queue.add(watcher)
             elif missed is not None and send_in_parts(missed, [watcher], 0, send, reached):
-                outcome.blocked.append(watcher)
+                outcome.blocked.append(watcher)  # its sink has refused some of the events
             else:
                 watcher.next_revision = max(watcher.next_revision, reached + 1)
                 if reached < now:
@@ -286,18 +293,19 @@ class CatchUp:
 def _find_missed(watcher: Watcher, store: EventSource, now: int, previous: Previous) -> _Lookup:
     """Look up the events that a watcher has missed until revision `now`."""
     if watcher.next_revision < store.compact_revision:
-        return _Lookup(0, None)  # a round cancels the watch
+        return _Lookup(cost=0, reached=None)  # a round cancels the watch
     keys = store.keys_with_history(watcher.key, watcher.end)
     if keys is None:
-        return _Lookup(0, None)
+        return _Lookup(cost=0, reached=None)
     changes = store.events_of(keys, watcher.next_revision, now)
     if changes is None:
-        return _Lookup(len(keys), None)
+        return _Lookup(cost=len(keys), reached=None)
     if not changes:
-        return _Lookup(len(keys), now)
+        return _Lookup(cost=len(keys), reached=now)
     missed, size = Interest(watcher.options), _size(changes)
     missed.gather(changes, previous)
     cost = len(keys) + KEYS_PER_CHANGE * len(changes)
+    # The store stops reading at FEW_BYTES, so with as many, later changes may be missing.
     reached = now if size < FEW_BYTES else changes[-1].main
     return _Lookup(cost, reached, missed if missed.events else None, max(size, _gathered(missed)))
 

@@ -71,9 +71,8 @@ type Request = (
     | etcdserverpb.WatchProgressRequest
     | str  # the reason why a watch must not be created
 )
-type _Bodies = dict[
-    tuple[int, float], list[list[bytes]]
-]  # arguments of `cut` -> each fragment's pieces
+# The pieces of each fragment of a response, by the size of its other fields and the fragment limit.
+type _Bodies = dict[tuple[int, float], list[list[bytes]]]
 
 
 class WatchableStore(EventSource, Protocol):
@@ -91,6 +90,12 @@ class WatchSet:
     Invariant: SYNCED watchers have been sent everything they want up to `position`, and nothing
     after it.  A FUTURE watcher starts after `position` + 1.  While there is a watcher of either
     state, the feed has the changes after `position`, or knows that it has dropped some.
+    Without such watchers the feed is off, and `position` simply follows the store's revision.
+
+    A watcher's state says which collection it is in: SYNCED in `_synced`, FUTURE in `_future`,
+    BEHIND in `behind`, and BLOCKED in its stream's `blocked`.  `_place` chooses among the first
+    three.  A full sink blocks a watcher, and `unblock` always puts it behind.  The `next_revision`
+    of a SYNCED watcher is not kept up to date, so it is set when the watcher leaves that state.
     """
 
     def __init__(
@@ -112,7 +117,8 @@ class WatchSet:
         self._pieces = SharedPieces()
         self._offers = 0  # since `publish` last paused; each piece of a large response counts
         self._future: SortedDict = SortedDict()  # revision -> watchers that start at it
-        self.served: list[Stream] = []  # once for each response or read; the caller clears it
+        # A stream for each response or read.  The actor charges their clients, and clears the list.
+        self.served: list[Stream] = []
         self.events_total = 0
         self.watchers = 0
 
@@ -148,7 +154,11 @@ class WatchSet:
     def create(
         self, stream: Stream, request: etcdserverpb.WatchCreateRequest, now: float, arrival: int = 0
     ) -> None:
-        """Create a watch, or send the reason why it is refused.  `arrival`: see `FromArrival`."""
+        """Create a watch, or send the reason why it is refused.
+
+        `arrival` is the revision of a `FromArrival`, or else 0.  The watch begins after it, unless
+        a compaction has removed the changes since then.
+        """
         key, end = request.key or b"\0", request.range_end
         if end not in (b"", b"\0") and end <= key:
             return self.refuse(stream, EMPTY_RANGE)
@@ -157,6 +167,7 @@ class WatchSet:
         watch_id = request.watch_id
         if watch_id and watch_id in stream.watchers:
             return self.refuse(stream, DUPLICATE_ID)
+        # Go's proxy would drop a refusal, so its excess watch is created and then cancelled.
         is_excess = len(stream.watchers) >= WATCHERS_PER_STREAM
         if is_excess and stream.receiver is not Receiver.GO_PROXY:
             return self.refuse(stream, TooManyRequests.text)
@@ -210,6 +221,7 @@ class WatchSet:
         self._answer_progress(stream)
 
     def _answer_progress(self, stream: Stream) -> None:
+        """Answer the stream's progress requests, keep them for after a catch-up, or drop them."""
         unsettled = next(filterfalse(self._is_settled, stream.watchers.values()), None)
         if unsettled is None:
             for _ in range(stream.deferred_progress):
