@@ -296,7 +296,14 @@ async def test_an_unknown_name_is_refused(local, control, autojump_clock):
     assert await local.count_prefix("") == 0
 
 
-@pytest.mark.parametrize("value", [b"\xff", "[]", '{"time": NaN}', '{"time": "x"}'])
+@pytest.mark.parametrize(
+    "value",
+    [
+        *(b"\xff", "[]", '{"time": NaN}', '{"time": "x"}', '{"time": 1e999}'),
+        pytest.param(f'{{"time": -{"9" * 400}}}', id="too many digits"),
+        pytest.param("[" * 200_000, id="nested too deeply"),
+    ],
+)
 async def test_damaged_records_stop_neither_the_job_nor_the_list(
     local, control, autojump_clock, value
 ):

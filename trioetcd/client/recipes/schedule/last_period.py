@@ -54,7 +54,7 @@ class LastPeriod(NamedTuple):
                 missed=int(fields.get("missed", 0)),
                 claim=fields.get("claim", ""),
             )
-        except (ValueError, TypeError, KeyError, OverflowError) as error:
+        except (ValueError, TypeError, KeyError, OverflowError, RecursionError) as error:
             raise ValueError(
                 f"the key {shown(kv.key)!r} is not the record of a schedule: delete it, or give "
                 "the schedule another name"

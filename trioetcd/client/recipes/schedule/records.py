@@ -14,6 +14,7 @@ record must not stop the job, so it counts as missing.
 
 import json
 from dataclasses import asdict, dataclass
+from math import isfinite
 from typing import Any, get_type_hints
 
 from trioetcd.client.recipes.schedule.times import Times
@@ -70,6 +71,8 @@ def decode[Record: (RunRecord, Times, Timestamp)](
     for name, field_type in _FIELD_TYPES[kind].items():
         if name not in stored or not isinstance(stored[name], field_type):
             return None
+        if isinstance(stored[name], float) and not isfinite(stored[name]):  # such as NaN or 1e999
+            return None
         fields[name] = stored[name]
     return kind(**fields)
 
@@ -77,9 +80,8 @@ def decode[Record: (RunRecord, Times, Timestamp)](
 def _json_object(data: bytes) -> dict[str, Any]:
     """Parse a JSON object.  The result is empty if the data are anything else."""
     try:
-        # All numeric fields are floats, so 5 is read as 5.0.  NaN and Infinity are read as
-        # strings, which no numeric field accepts.
-        parsed = json.loads(data, parse_int=float, parse_constant=str)
-    except ValueError:
+        # All numeric fields are floats, so 5 is read as 5.0.
+        parsed = json.loads(data, parse_int=float)
+    except ValueError, RecursionError:
         return {}
     return parsed if isinstance(parsed, dict) else {}
