@@ -170,7 +170,10 @@ class _Saver:
             snapshot_forced=False,
         )
         if await self.backend.flush() < index:
-            return  # the database is damaged, or was replaced by an earlier one for that reason
+            # The database is damaged, or was replaced by an earlier one for that reason.  No call
+            # of `drop_log` is lost: the repair drops the entries up to its snapshot, and applies
+            # the later ones again, which repeats the call.
+            return
         metadata = SnapshotMetadata(index, applied.term, applied.conf_state)
         began = trio.current_time()
         try:
