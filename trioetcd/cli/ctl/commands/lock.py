@@ -32,8 +32,9 @@ STOP_SECONDS = 5  # between SIGTERM and SIGKILL, for a command whose lock is los
 class Interruption:
     """Handles signals: waiting is given up, and a lock that is held is released.
 
-    A second signal aborts the release.  While a command runs, SIGTERM asks it to stop, and Ctrl-C
-    is left to the command, which gets that signal from the terminal.
+    No signal aborts the release, to which the client gives at most its REVOKE_SECONDS.  While a
+    command runs, SIGTERM asks it to stop, and Ctrl-C is left to the command, which gets that signal
+    from the terminal.  Signals after its exit are ignored, so that its exit status is reported.
     """
 
     def __init__(self) -> None:
