@@ -74,7 +74,12 @@ class SimpleTokens:
         return Principal(username, revision)
 
     def known_at(self, token: str) -> int:
-        """Return the log index that must be applied before a token can be validated, or 0."""
+        """Return the log index that must be applied before a token can be validated, or 0.
+
+        For a token in etcd's form that is one entry too early, as in etcd (isValidSimpleToken), so
+        a lagging member may reject the token, and the client logs in again.  The two forms look
+        alike, and only clusters with etcd members give out that form.
+        """
         index = _index_of(token)
         return index if index > self._applied() else 0
 
