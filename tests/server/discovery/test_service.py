@@ -4,12 +4,13 @@ import json
 import random
 import socket
 import subprocess
-from contextlib import ExitStack
+from contextlib import ExitStack, asynccontextmanager
 from pathlib import Path
 
 import pytest
 import trio
 
+from tests.cli.ctl.terminal import URL, Terminal, open_terminal, say
 from tests.cli.serve.command_line import DEADLINE, command, flags, refused, serving
 from tests.free_port import free_port
 from tests.interop.processes import clean_environment
@@ -102,6 +103,63 @@ async def test_a_duplicate_url_is_rejected(autojump_clock):
     await table.register("1", "b=http://a:2380")
     with pytest.raises(DiscoveryError, match="has duplicate url"):
         await find(table, "a")
+
+
+# -- The client of a service in memory
+
+
+@asynccontextmanager
+async def registry_at(terminal: Terminal, user: str = "", password: str = ""):
+    times = {"dial_timeout": 1.0, "request_timeout": 1.0}
+    async with open_registry(
+        terminal.network,
+        [URL],
+        "t",
+        random.Random(1),
+        tls=None,
+        user=user,
+        password=password,
+        **times,
+    ) as registry:
+        yield registry
+
+
+@pytest.fixture
+async def service(autojump_clock):
+    async with open_terminal() as terminal:
+        await say(terminal, "put", "/_etcd/registry/t/_config/size", "1")
+        yield terminal
+
+
+async def test_a_wrong_password_is_not_retried(service):
+    await say(service, "user", "add", "root:right")
+    await say(service, "auth", "enable")
+    async with registry_at(service, "root", "right") as registry:
+        assert await registry.size() == 1
+    async with registry_at(service, "root", "wrong") as registry:
+        with pytest.raises(DiscoveryError, match="invalid user ID or password"):
+            await registry.size()
+
+
+async def test_a_service_without_authentication_needs_no_login(service):
+    async with registry_at(service, "root", "unused") as registry:
+        assert await registry.size() == 1
+
+
+async def test_a_registration_that_is_no_text_is_ignored_like_any_malformed_one(service):
+    await say(service, "put", "/_etcd/registry/t/members/\udcff", "\udcff")
+    async with registry_at(service) as registry:
+        assert await find(registry, "a") == {"a": ("http://a:2380",)}
+
+
+async def test_a_cancelled_watch_ends_the_wait_after_a_pause(service):
+    for _ in range(2):
+        await say(service, "put", "other", "")
+    await say(service, "compaction", "4")
+    async with registry_at(service) as registry:
+        began = trio.current_time()
+        await registry.wait(1)
+    assert trio.current_time() - began >= 1
 
 
 # -- Processes

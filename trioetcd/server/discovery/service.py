@@ -17,7 +17,7 @@ import trio
 from trioetcd.actors.cluster import member as ids
 from trioetcd.actors.cluster.initial_cluster import format_initial_cluster, parse_initial_cluster
 from trioetcd.server.discovery.errors import DiscoveryError
-from trioetcd.wire.errors import BadURL, EtcdError
+from trioetcd.wire.errors import AuthFailed, AuthNotEnabled, BadURL, EtcdError, NoPasswordUser
 from trioetcd.wire.grpc.client.channel import Channel, ChannelOptions, open_channel
 from trioetcd.wire.http2.headers import Headers
 from trioetcd.wire.net.network import Network, parse_url
@@ -26,6 +26,7 @@ from trioetcd.wire.support.log import Log
 from trioetcd.wire.tls.factory import ClientTLS
 
 LONGEST_PAUSE = 8  # doublings of a second between retries
+CANCELLED_PAUSE = 1.0  # seconds after the service has cancelled a watch, which it may do again
 
 
 @dataclass(frozen=True)
@@ -49,7 +50,8 @@ async def find_by_service(
     Calls to an unreachable service are retried forever, with exponential backoff.
 
     Raises:
-        DiscoveryError: the token is unknown, or its cluster is complete without this member.
+        DiscoveryError: the token is unknown, its cluster is complete without this member, or the
+            service rejects the login.
     """
     me = ids.format_id(ids.member_id(own.peer_urls, registry.token))
     size = await _retry(registry.size, "cluster status check", log, rng)
@@ -169,7 +171,7 @@ class Registry:
         """Id and entry of each member, in order of registration, and the store's revision."""
         response = await self._range(self._members_start, self._members_end)
         rows = sorted(response.kvs, key=lambda row: row.create_revision)
-        texts = [(row.key.decode().strip(), row.value.decode().strip()) for row in rows]
+        texts = [(_text(row.key), _text(row.value)) for row in rows]
         entries = [(key.rpartition("/")[2], entry) for key, entry in texts if "=" in entry]
         return entries, response.header.revision
 
@@ -179,7 +181,7 @@ class Registry:
         await self._call(_PUT, request.SerializeToString())
 
     async def wait(self, revision: int) -> None:
-        """Wait until a member registers after `revision`."""
+        """Wait until a member may have registered after `revision`."""
         create = etcdserverpb.WatchCreateRequest(
             key=self._members_start, range_end=self._members_end, start_revision=revision + 1
         )
@@ -192,6 +194,8 @@ class Registry:
                     await watch.send(request)
                     async for message in watch:
                         response = etcdserverpb.WatchResponse.FromString(message)
+                        if response.canceled:  # as after a compaction; a new listing may help
+                            await trio.sleep(CANCELLED_PAUSE)
                         if response.events or response.canceled:
                             return
             except EtcdError as error:
@@ -207,23 +211,39 @@ class Registry:
         return await self._first_response(path, request, await self._credentials())
 
     async def _credentials(self) -> Headers:
+        """Log in, if there is a user.  Raises DiscoveryError, Unreachable."""
         if not self._user:
             return ()
         request = etcdserverpb.AuthenticateRequest(name=self._user, password=self._password)
         path = "/etcdserverpb.Auth/Authenticate"
-        response = await self._first_response(path, request.SerializeToString(), ())
+        try:
+            response = await self._first_response(path, request.SerializeToString(), ())
+        except AuthNotEnabled:  # as in etcd client/v3/client.go (getToken)
+            return ()
+        except (AuthFailed, NoPasswordUser) as error:
+            raise DiscoveryError(
+                f"failed to join discovery cluster ({error}): check --discovery-user and "
+                "--discovery-password"
+            ) from error
         token = etcdserverpb.AuthenticateResponse.FromString(response).token
         return ((b"token", token.encode()),)
 
     async def _first_response(self, path: str, request: bytes, metadata: Headers) -> bytes:
-        """Try the endpoints in order, and return the first response."""
+        """Try the endpoints in order, and return the first response, or the refusal of a login."""
         failure: EtcdError | None = None
         for channel in self._channels:
             try:
                 return await channel.unary(path, request, metadata=metadata, timeout=self._timeout)
+            except AuthFailed, AuthNotEnabled, NoPasswordUser:
+                raise
             except EtcdError as error:
                 failure = error
         raise Unreachable(str(failure)) from failure
+
+
+def _text(data: bytes) -> str:
+    """Any client of the service may have written a row, so it need not be UTF-8."""
+    return data.decode(errors="replace").strip()
 
 
 @asynccontextmanager
