@@ -82,6 +82,12 @@ async def test_a_domain_without_records_is_reported_with_both_queries():
         assert f"lookup _{service}._tcp.example.com: no such host" in str(refused.value)
 
 
+async def test_an_unknown_own_host_is_not_blamed_on_the_records():
+    with pytest.raises(DiscoveryError) as refused:
+        await find(Table(etcd_server=THREE), "http://typo:2380")
+    assert str(refused.value) == "error setting up initial cluster: lookup typo: no such host"
+
+
 async def test_a_record_of_the_wrong_scheme_is_not_this_members():
     with pytest.raises(DiscoveryError, match="scheme mismatch with expected peer https"):
         await find(Table(etcd_server=THREE[:1]), "https://10.0.0.1:2380")

@@ -14,6 +14,9 @@ from trioetcd.wire.support.log import Log
 
 SERVICES = (("https", "etcd-server-ssl"), ("http", "etcd-server"))
 
+type _OwnURLs = Mapping[tuple[str, int], str]
+"""The schemes of this member's URLs, by address and port."""
+
 
 async def find_in_dns(
     names: NameService, domain: str, suffix: str, name: str, advertised: Sequence[str], log: Log
@@ -24,15 +27,19 @@ async def find_in_dns(
     that it advertises.  `suffix` is appended to the service's name, after a dash.
 
     Raises:
-        DiscoveryError: there are no records, or none is this member's.
+        DiscoveryError: the member's own host is unknown, there are no records, or none is its own.
     """
+    try:
+        own = await _own(names, advertised)
+    except NameNotFound as error:
+        raise DiscoveryError(f"error setting up initial cluster: {error}") from error
     found: dict[str, tuple[str, ...]] = {}
     failures: list[str] = []
     for scheme, service in SERVICES:
         service = f"{service}-{suffix}" if suffix else service
         query = f"_{service}._tcp.{domain}"
         try:
-            cluster = await _members(names, scheme, query, name, advertised)
+            cluster = await _members(names, scheme, query, name, own)
         except NameNotFound as error:
             failures.append(f"error querying DNS SRV records for _{service} {error}")
             continue
@@ -57,13 +64,12 @@ async def find_in_dns(
 
 
 async def _members(
-    names: NameService, scheme: str, query: str, name: str, advertised: Sequence[str]
+    names: NameService, scheme: str, query: str, name: str, own: _OwnURLs
 ) -> dict[str, tuple[str, ...]]:
     """The members that one SRV service lists.
 
     Hosts without an address are left out, unless no host has one.
     """
-    own = await _own(names, advertised)
     found: dict[str, tuple[str, ...]] = {}
     unknown: NameNotFound | None = None
     for target in await names.services(query):
@@ -86,8 +92,7 @@ async def _members(
     return found
 
 
-async def _own(names: NameService, advertised: Sequence[str]) -> Mapping[tuple[str, int], str]:
-    """The schemes of this member's URLs, by address and port."""
+async def _own(names: NameService, advertised: Sequence[str]) -> _OwnURLs:
     own = {}
     for url in advertised:
         address = parse_url(url)
@@ -102,6 +107,9 @@ def _url(scheme: str, target: ServiceTarget) -> str:
 
 
 def _merge(found: dict[str, tuple[str, ...]], more: InitialCluster) -> None:
-    """Join the URLs of members with the same name, as `--initial-cluster` does."""
+    """Join the URLs of members with the same name, as `--initial-cluster` does.
+
+    Each service numbers its members from 0, so their records are paired by position, as in etcd.
+    """
     for name, urls in more.items():
         found[name] = (*found.get(name, ()), *urls)
