@@ -1,12 +1,14 @@
 """The send queue of one stream: order, batches and limits."""
 
+from types import SimpleNamespace
+
 import trio
 import trio.testing
 
 from tests.server.peer.members import append, heartbeat, indexes
 from trioetcd.actors.raft.types import Message, MessageType
 from trioetcd.server.peer.protocol import BATCH_BYTES, split_messages
-from trioetcd.server.peer.send_queue import MAX_BYTES, MAX_MESSAGES, PeerSendQueue
+from trioetcd.server.peer.send_queue import DIRECT_BYTES, MAX_BYTES, MAX_MESSAGES, PeerSendQueue
 from trioetcd.server.peer.traffic import Traffic
 
 MIB = 1 << 20
@@ -60,6 +62,28 @@ async def test_a_heartbeat_overtakes_queued_messages():
     queue.put(heartbeat(1))
     kinds = [message.type for message in await taken(queue)]
     assert kinds == [MessageType.HEARTBEAT, MessageType.APPEND]
+
+
+async def test_no_message_overtakes_a_queued_heartbeat():
+    sent: list[bytes] = []
+    stream = SimpleNamespace(unsent=DIRECT_BYTES, send_nowait=sent.append)
+    queue = open_queue()
+    queue.open(stream)
+    queue.put(heartbeat(1))
+    stream.unsent = 0
+    queue.put(heartbeat(2))
+    queue.put(append(3, b"entry"))
+    assert sent == []
+    assert await taken(queue) == [heartbeat(2), append(3, b"entry")]
+    queue.put(heartbeat(4))
+    assert (len(sent), len(queue)) == (1, 0)
+
+
+async def test_a_full_queue_accepts_a_heartbeat():
+    queue = open_queue()
+    assert all(queue.put(append(index)) for index in range(MAX_MESSAGES))
+    assert queue.put(heartbeat(1))
+    assert (await taken(queue))[0] == heartbeat(1)
 
 
 async def test_a_batch_ends_when_it_is_large_enough():

@@ -61,7 +61,8 @@ class PeerSendQueue:
     def put(self, message: Message) -> bool:
         """Never waits; False if the message was dropped."""
         stream, previous, self._previous = self._stream, self._previous, message
-        if stream is not None and not self._messages and stream.unsent < DIRECT_BYTES:
+        is_empty = not self._messages and self._heartbeat is None
+        if stream is not None and is_empty and stream.unsent < DIRECT_BYTES:
             data = join_messages((message,))
             try:
                 stream.send_nowait(data)
@@ -74,12 +75,12 @@ class PeerSendQueue:
             return self._drop()
         if previous is not None and _is_resent(message, previous):
             return True
-        if self._is_full(size):
+        if message.type is MessageType.HEARTBEAT:  # it has a slot of its own
+            self._heartbeat = message
+        elif self._is_full(size):
             self._previous = previous
             self._on_overflow(self, message)
             return self._drop()
-        if message.type is MessageType.HEARTBEAT:
-            self._heartbeat = message
         else:
             self._messages.append((message, size))
             self._bytes += size
