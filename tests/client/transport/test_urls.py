@@ -12,6 +12,7 @@ from trioetcd.client.transport.urls import (
     User,
     address_of,
     addresses_and_user,
+    is_list,
     split_user,
     without_password,
 )
@@ -47,6 +48,19 @@ def test_a_user_is_read_from_a_url(urls, user):
 def test_arguments_complete_the_user_in_a_url():
     assert read("http://web@h:2379", password="secret") == ("web", "secret")
     assert read("http://web:old@h:2379", user="web", password="new") == ("web", "new")
+
+
+@pytest.mark.parametrize(
+    ("url", "expected"),
+    [
+        ("unix1:2379,unix2:2379", True),
+        ("unixadmin:secret@h:2379,unixadmin:secret@i:2379", True),
+        ("unix:a,b", False),
+        (" unixs:///run/a,b", False),
+    ],
+)
+def test_only_the_path_of_a_socket_may_contain_a_comma(url, expected):
+    assert is_list(url) is expected
 
 
 def test_a_path_has_no_user():

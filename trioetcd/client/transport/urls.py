@@ -82,7 +82,7 @@ def addresses_and_user(
 
 def is_list(url: str) -> bool:
     """Whether this is several endpoints in one string."""
-    if url.startswith("unix"):
+    if url.strip().startswith(("unix:", "unixs:")):  # a path may contain commas
         return False
     return "," in split_user(url)[0] or _OF_A_LIST.search(url) is not None
 
