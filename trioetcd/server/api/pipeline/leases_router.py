@@ -88,7 +88,8 @@ class LeasesRouter:
     was forwarded by a follower, which repeats it itself.
 
     Invariant: each `_ClientQuery` gets one response, and is in `_deadlines` until its result is
-    known.
+    known.  Only a query whose keys are being sorted gets none if the router stops; the ports stop
+    earlier, and end its call.
     """
 
     def __init__(
