@@ -44,7 +44,7 @@ def _mount_point_test() -> Callable[[Path], bool]:
     if sys.platform != "linux":
         return os.path.ismount
     points = mount_points(os.fsdecode(Path("/proc/self/mountinfo").read_bytes()))
-    return lambda path: path in points
+    return lambda path: PurePosixPath(path) in points
 
 
 def mount_points(mountinfo: str) -> set[PurePosixPath]:
