@@ -169,9 +169,7 @@ class Backlog:
         self._overdue = 0  # bytes of the requests of a client that sends too little
         self._unsent = 0  # bytes, at the last report
         self._spell_began_at = 0.0  # when the present spell began
-        self._averaged_since = (
-            0.0  # the start of the averaged period: the spell's last RATE_SECONDS
-        )
+        self._averaged_since = 0.0  # the start of the spell's last RATE_SECONDS
         self._read_bytes = 0.0  # bytes that the socket has taken in that period
         self._doubtful_bytes = 0.0  # so many of those may only have filled the kernel's buffers
         self._read_at = 0.0  # when the socket last took any bytes
@@ -294,9 +292,8 @@ class Backlog:
         """The seconds in which the client would read what is unsent; 0 until that can be told."""
         if self._overdue:
             return math.inf
-        return (
-            0.0 if now - self._averaged_since < JUDGED_SECONDS else self._unsent / self._rate(now)
-        )
+        is_too_early = now - self._averaged_since < JUDGED_SECONDS
+        return 0.0 if is_too_early else self._unsent / self._rate(now)
 
     def reader(self, now: float) -> Reader:
         if self._overdue:
@@ -313,9 +310,8 @@ class Backlog:
         only once the socket has stopped taking more.
         """
         has_paused = now - self._read_at >= JUDGED_SECONDS / 2
-        return max(self._read_bytes - self._doubtful_bytes * has_paused, 1) / (
-            now - self._averaged_since
-        )
+        taken = self._read_bytes - self._doubtful_bytes * has_paused
+        return max(taken, 1) / (now - self._averaged_since)
 
 
 class Backlogs:
