@@ -484,24 +484,25 @@ def _read(
     since_snapshot: bool,
 ) -> LogContents | None:
     """Read the log from its first entry, or else from the newest valid snapshot."""
-    try:
-        if since_snapshot:
-            raise SegmentsBroken("the check was asked to start from a snapshot")
-        return _since_restore(disk, wal, read_log(disk, wal, SnapshotRecord(0, 0)))
-    except LogCorrupt as error:
-        report.fault(str(error))
-        return None
-    except SegmentsBroken as beginning:
-        for snapshot in snapshots:
-            try:
-                return read_log(disk, wal, SnapshotRecord(*snapshot.metadata))
-            except SnapshotUnknown:
-                continue
-            except (LogCorrupt, SegmentsBroken) as error:
-                report.fault(str(error))
-                return None
-        report.fault(f"no snapshot matches the log: {beginning}")
-        return None
+    why_snapshot = "the check was asked to start from a snapshot"
+    if not since_snapshot:
+        try:
+            return _since_restore(disk, wal, read_log(disk, wal, SnapshotRecord(0, 0)))
+        except LogCorrupt as error:
+            report.fault(str(error))
+            return None
+        except SegmentsBroken as error:
+            why_snapshot = str(error)
+    for snapshot in snapshots:
+        try:
+            return read_log(disk, wal, SnapshotRecord(*snapshot.metadata))
+        except SnapshotUnknown:
+            continue
+        except (LogCorrupt, SegmentsBroken) as error:
+            report.fault(str(error))
+            return None
+    report.fault(f"no snapshot matches the log: {why_snapshot}")
+    return None
 
 
 def _since_restore(disk: Disk, wal: str, whole: LogContents) -> LogContents:
