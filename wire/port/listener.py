@@ -9,6 +9,7 @@ import errno
 import os
 import socket
 from collections.abc import Awaitable, Callable, Sequence
+from contextlib import AbstractContextManager, nullcontext
 from dataclasses import dataclass
 
 import trio
@@ -90,6 +91,7 @@ class Port:
         self._protocols = protocols
         self._log = log
         self.tls = tls
+        self._revocations = tls and tls.revocation_watch()
         self._slots = trio.Semaphore(
             descriptors_for_connections() if max_connections is None else max_connections
         )
@@ -115,6 +117,8 @@ class Port:
                 async with trio.open_nursery() as accepting:
                     for listener in self._listeners:
                         accepting.start_soon(self._accept, listener, connections)
+                    if self._revocations is not None:
+                        accepting.start_soon(self._revocations.run)
                     task_status.started()
             finally:
                 self.lifecycle.drain()
@@ -199,11 +203,18 @@ class Port:
         """Returns False if the connection has closed before it was open, or has broken."""
         try:
             if opened := await self._open(stream, scope):
-                await opened.serve(opened.stream, opened.peer, opened.initial, self.lifecycle)
+                with self._closing_if_revoked(opened.peer, scope):
+                    await opened.serve(opened.stream, opened.peer, opened.initial, self.lifecycle)
                 return True
         except* OSError, trio.BrokenResourceError, trio.ClosedResourceError:
             pass
         return False
+
+    def _closing_if_revoked(
+        self, peer: Peer, scope: trio.CancelScope
+    ) -> AbstractContextManager[None]:
+        watch = self._revocations
+        return nullcontext() if watch is None else watch.watching(peer.certificates, scope.cancel)
 
     async def _open(self, stream: trio.abc.Stream, scope: trio.CancelScope) -> Opened | None:
         """Identify peer and protocol; None if the connection closes first."""

@@ -46,6 +46,7 @@ from trioetcd.wire.tls.files import (
 )
 from trioetcd.wire.tls.presented import Chain
 from trioetcd.wire.tls.records import clear_errors
+from trioetcd.wire.tls.revocation_watch import RevocationWatch
 from trioetcd.wire.tls.settings import (
     ALPN,
     DEFAULT_SUITES,
@@ -82,7 +83,7 @@ class Endpoint:
         is_anonymous: bool = False,
     ) -> None:
         """Raises TLSError."""
-        self._is_anonymous = is_anonymous
+        self._is_anonymous, self._log = is_anonymous, log
         self._settings, self._warn, self._is_server = settings, warn, is_server
         self._validates_chain = (
             settings._requires_client_certificate if is_server else not settings.skip_verify
@@ -134,6 +135,10 @@ class Endpoint:
             roots = self._roots.refresh()
             issuers = [ca for one in chain for ca in roots.named(one.issuer)]
             yield self._roots.names[0], max(ca.not_after for ca in issuers or roots.all())
+
+    def revocation_watch(self) -> RevocationWatch | None:
+        """A new watch for open connections; None without a revocation list."""
+        return None if self._revoked is None else RevocationWatch(self._revoked.refresh, self._log)
 
     def trusts_ca_of(self, other: Endpoint) -> bool:
         """Reload what has changed, and return whether both ends accept the certificates of a CA."""

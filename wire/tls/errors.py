@@ -4,6 +4,7 @@ from trioetcd.wire.net.connection_problems import ConnectionProblem
 from trioetcd.wire.net.network import NetworkError, reason
 
 BAD_CERTIFICATE, CERTIFICATE_EXPIRED, UNKNOWN_CA = 42, 45, 48  # alerts, RFC 8446 §6
+SERVER_REVOKED = "the server's certificate was revoked"
 
 
 class TLSError(Exception):

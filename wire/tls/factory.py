@@ -7,6 +7,7 @@ Source: etcd client/pkg/transport listener.go (TLSInfo) and listener_tls.go (che
 
 import re
 from collections.abc import Awaitable, Callable, Iterable, Sequence
+from contextlib import AbstractAsyncContextManager, nullcontext
 from functools import cached_property, partial
 from typing import TYPE_CHECKING
 
@@ -24,6 +25,7 @@ if TYPE_CHECKING:
     from trioetcd.wire.certificates.verification import Deprecation
     from trioetcd.wire.tls.endpoint import Endpoint
     from trioetcd.wire.tls.engine import TLSEngine
+    from trioetcd.wire.tls.presented import Chain
 
 __all__ = ["ClientTLS", "DeprecationLog", "ServerTLS", "TLSError", "TLSSettings"]
 
@@ -70,6 +72,7 @@ class ServerTLS:
         self._endpoint = endpoint = Endpoint(settings, log, warn, is_server=True)
         self.own_names, self.trust = endpoint.own_names, endpoint.trust
         self.refusal_of, self.has_only_expired = endpoint.refusal_of, endpoint.has_only_expired
+        self.revocation_watch = endpoint.revocation_watch
 
     def engine(self) -> TLSEngine:
         """Make the engine of the next connection."""
@@ -130,6 +133,13 @@ class ClientTLS:
     def engine(self, server_name: str, alpn: str = "h2") -> TLSEngine:
         """Make the engine of a connection to a server whose certificate must have this name."""
         return self._endpoint.engine(server_name, alpn)
+
+    def closing_if_revoked(
+        self, chain: Chain, close: Callable[[], object]
+    ) -> AbstractAsyncContextManager[None]:
+        """Call `close` if a certificate in the server's chain is revoked during the block."""
+        watch = self._endpoint.revocation_watch()
+        return nullcontext() if watch is None else watch.running_for(chain, close)
 
     def reload_failures(self) -> list[Sequence[str]]:
         """See `Endpoint.reload_failures`."""

@@ -6,6 +6,7 @@ None of them repeats a call by itself.  Whatever is repeated, a client library o
 import http.client
 import json
 import socket
+import ssl
 import subprocess
 import threading
 from collections.abc import Callable, Iterable, Iterator
@@ -77,11 +78,11 @@ class Etcdctl:
 
     is_go, proxy = True, ""
 
-    def __init__(self, version: str, addresses: list[str], home: Path) -> None:
+    def __init__(self, version: str, addresses: list[str], home: Path, *flags: str) -> None:
         self.name = f"etcdctl {version}"
         timeouts = f"--dial-timeout={PATIENCE}s", f"--command-timeout={PATIENCE}s"
         endpoints = f"--endpoints={','.join(addresses)}"
-        self._command = [program(version, "etcdctl"), endpoints, *timeouts]
+        self._command = [program(version, "etcdctl"), endpoints, *timeouts, *flags]
         self._home = home
 
     def start(self, call: Call, login: Login | None) -> Seen:
@@ -114,9 +115,13 @@ class Grpcio:
 
     name, is_go, proxy = "grpcio", False, ""
 
-    def __init__(self, addresses: list[str]) -> None:
+    def __init__(self, addresses: list[str], tls: grpc.ChannelCredentials | None = None) -> None:
         options = [("grpc.lb_policy_name", "round_robin"), ("grpc.use_local_subchannel_pool", 1)]
-        self.channel = grpc.insecure_channel(f"ipv4:{','.join(addresses)}", options)
+        target = f"ipv4:{','.join(addresses)}"
+        if tls is None:
+            self.channel = grpc.insecure_channel(target, options)
+        else:
+            self.channel = grpc.secure_channel(target, tls, options)
 
     def start(self, call: Call, login: Login | None) -> Seen:
         metadata = [("token", login.token)] if login else []
@@ -148,16 +153,18 @@ class Gateway:
 
     name, is_go, proxy = "gateway", False, ""
 
-    def __init__(self, addresses: list[str]) -> None:
+    def __init__(self, addresses: list[str], tls: ssl.SSLContext | None = None) -> None:
         self._addresses = cycle(addresses)
+        secure = partial(http.client.HTTPSConnection, context=tls)
+        self._connect = http.client.HTTPConnection if tls is None else secure
 
     def start(self, call: Call, login: Login | None) -> Seen:
         headers = {"Authorization": login.token} if login else {}
         headers |= {"Grpc-Metadata-Padding": "x" * call.header_bytes} if call.header_bytes else {}
-        connection = http.client.HTTPConnection(next(self._addresses))
+        connection = self._connect(next(self._addresses))
         body = json_format.MessageToJson(call.request, preserving_proto_field_name=True)
         connection.request("POST", f"/v3/{call.path}", body, headers)
-        sock = connection.sock.dup()
+        sock = socket.socket(fileno=socket.dup(connection.sock.fileno()))
 
         def read(seen: Seen) -> None:
             try:

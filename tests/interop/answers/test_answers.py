@@ -4,7 +4,8 @@ Each row runs through Go's client, grpcio, the JSON gateway and Go's proxy, with
 all members and with one.  The application must see a success or an error in time, and no write may
 be applied twice.  docs/reference/refusals.md is the same table for users.
 
-When a member learns a new way to refuse or end a call, add its row here.
+When a member learns a new way to refuse or end a call, add its row here.  The row that needs TLS
+is in `test_revoked_certificate.py`.
 """
 
 from collections.abc import Callable

@@ -12,8 +12,14 @@ Source: grpc/doc/connection-backoff.md, wait-for-ready.md; gRFC A6 (transparent 
 
 import random
 from collections.abc import AsyncIterator, Callable, Coroutine
-from contextlib import AbstractContextManager, asynccontextmanager, nullcontext
+from contextlib import (
+    AbstractAsyncContextManager,
+    AbstractContextManager,
+    asynccontextmanager,
+    nullcontext,
+)
 from dataclasses import dataclass, field
+from functools import partial
 from math import inf
 from typing import Any, NamedTuple
 
@@ -37,7 +43,7 @@ from trioetcd.wire.http2.headers import Headers
 from trioetcd.wire.net.connection_problems import ConnectionProblem
 from trioetcd.wire.net.network import Address, DialStep, Network, local_port, look_up, peer_address
 from trioetcd.wire.support.tasks import checkpoint_if_late
-from trioetcd.wire.tls.errors import handshake_words, problem_of
+from trioetcd.wire.tls.errors import SERVER_REVOKED, handshake_words, problem_of
 from trioetcd.wire.tls.factory import ClientTLS
 from trioetcd.wire.tls.stream import TLSStream
 
@@ -402,7 +408,7 @@ class Channel:
                 why = f"Error while dialing: {error!r}"
                 raise
             else:
-                self._nursery.start_soon(self._run_connection, connection)
+                self._nursery.start_soon(self._run_connection, connection, stream)
                 try:
                     await connection.settled.wait()
                 except trio.Cancelled:
@@ -417,16 +423,25 @@ class Channel:
         return connection
 
     @trio.lowlevel.enable_ki_protection
-    async def _run_connection(self, connection: ChannelConnection) -> None:
+    async def _run_connection(self, connection: ChannelConnection, stream: trio.abc.Stream) -> None:
         self._running.append(connection)
         with self._supervise():
-            await connection.run()
+            async with self._closing_if_revoked(connection, stream):
+                await connection.run()
         self._running.remove(connection)
         if TOO_MANY_PINGS in connection.goaway_text:  # later connections ping half as often
             self._keep_alive = self._keep_alive._replace(interval=2 * self._keep_alive.interval)
         if self._connection is connection:
             self._connection = None
         self._changed.unpark_all()
+
+    def _closing_if_revoked(
+        self, connection: ChannelConnection, stream: trio.abc.Stream
+    ) -> AbstractAsyncContextManager[None]:
+        if self._tls is None or not isinstance(stream, TLSStream):
+            return nullcontext()
+        close = partial(connection.close, SERVER_REVOKED)
+        return self._tls.closing_if_revoked(stream.engine.presented, close)
 
     async def _dial(self) -> trio.abc.Stream:
         self.step = DialStep.CONNECTION

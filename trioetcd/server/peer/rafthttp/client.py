@@ -14,6 +14,7 @@ from trioetcd.actors.raft.types import NodeID
 from trioetcd.wire.http1.client import Exchange, Response, open_exchange
 from trioetcd.wire.http2.headers import Headers
 from trioetcd.wire.net.network import DialStep, Network, look_up, parse_url
+from trioetcd.wire.tls.errors import SERVER_REVOKED
 from trioetcd.wire.tls.factory import ClientTLS
 
 MAX_RESPONSE_BYTES = 100 << 20  # of a buffered response; etcd's limit for a lease's keys
@@ -66,12 +67,27 @@ class Dialer:
         stream = await self._network.connect(address)
         on_step(DialStep.RESPONSE)
         try:
-            async with open_exchange(stream, address, self._tls) as exchange:
+            async with (
+                open_exchange(stream, address, self._tls) as exchange,
+                self._until_revoked(exchange),
+            ):
                 yield exchange
         except trio.BrokenResourceError:
             if address.secure:  # servers reject a certificate after the handshake
                 on_step(DialStep.TLS)
             raise
+
+    @asynccontextmanager
+    async def _until_revoked(self, exchange: Exchange) -> AsyncIterator[None]:
+        """An etcd member sends its messages on the connections that this member has dialed."""
+        if self._tls is None or not exchange.certificates:
+            yield
+            return
+        with trio.CancelScope() as scope:
+            async with self._tls.closing_if_revoked(exchange.certificates, scope.cancel):
+                yield
+        if scope.cancelled_caught:
+            raise trio.BrokenResourceError(SERVER_REVOKED)
 
     async def request(
         self, url: str, method: str, path: str, body: bytes = b"", headers: Headers = ()

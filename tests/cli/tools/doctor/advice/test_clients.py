@@ -43,23 +43,16 @@ async def test_a_connected_clients_certificate_is_renewed_in_time(autojump_clock
         await site.expect_no_finding()
 
 
-@pytest.mark.parametrize("cause", ["unknown authority", "revoked"])
-async def test_a_forgotten_client_is_reported_before_and_after_it_reconnects(
-    autojump_clock, site, cause
-):
-    issued = site.issue("app", site.old)
+async def test_a_forgotten_client_is_reported_before_and_after_it_reconnects(autojump_clock, site):
     async with site.client("app") as client:
         await client.get("key")
         await site.expect_no_finding()
-        if cause == "revoked":
-            write("crl.der", forge.revocation_list(site.old, issued))
-        else:
-            site.trust(site.new)
+        site.trust(site.new)
         await site.expect(
             "a connected client would be rejected at its next connection",
             advice=["give it a valid certificate before you restart a member"],
         )
-        assert cause in await site.doctor()
+        assert "unknown authority" in await site.doctor()
     assert not await site.connects("app")
     await site.expect(
         "a client that used to work is rejected", advice=["give the client the current password"]
@@ -68,6 +61,15 @@ async def test_a_forgotten_client_is_reported_before_and_after_it_reconnects(
     site.issue("app", site.new)
     assert await site.connects("app")
     await site.expect_no_finding()
+
+
+async def test_a_revoked_client_is_reported_as_rejected(autojump_clock, site):
+    issued = site.issue("app", site.old)
+    assert await site.connects("app")
+    write("crl.der", forge.revocation_list(site.old, issued))
+    assert not await site.connects("app")
+    await site.expect("a client that used to work is rejected")
+    assert "revoked" in await site.doctor()
 
 
 async def test_a_client_that_is_meant_to_be_rejected_is_stopped(autojump_clock, site):
