@@ -8,7 +8,7 @@ import trio
 
 from tests.cli.ctl.terminal import Terminal, open_terminal
 from tests.writing import under_writes
-from trioetcd.cli.tools.export import export_import
+from trioetcd.cli.tools.export import import_writer
 from trioetcd.cli.tools.export.export_format import FileHeader, Item, tail
 from trioetcd.cli.tools.export.import_notes import IMPORTED, OLD_IMPORTED, OLD_RECORD, RECORD
 
@@ -235,8 +235,8 @@ async def test_a_key_that_is_written_during_the_import_is_kept(terminal, export,
         await (await session.client()).put("b", "mine")
         return await write(session, *arguments)
 
-    write = export_import._write
-    monkeypatch.setattr(export_import, "_write", write_first)
+    write = import_writer._commit
+    monkeypatch.setattr(import_writer, "_commit", write_first)
     assert "was written by another client" in await imported(terminal, export("a=1 b=1", 10))
     assert await keys(terminal) == "b=mine"
 

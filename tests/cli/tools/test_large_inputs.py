@@ -9,7 +9,7 @@ import pytest
 from tests.cli.ctl.terminal import open_terminal, say
 from trioetcd.actors.mvcc import chunk_cursor
 from trioetcd.cli.tools import history
-from trioetcd.cli.tools.export import export_format, export_import
+from trioetcd.cli.tools.export import export_command, export_format
 from trioetcd.cli.tools.export.export_format import FileHeader, InvalidLine, Item, read, tail
 from trioetcd.client import kv
 
@@ -60,7 +60,7 @@ async def test_changes_that_are_read_again_give_the_same_export(monkeypatch):
         await client.put("a/1", "too late")
         words = "export", "a/", "--since=1", f"--rev={last.revision + 1}"
         kept = await say(terminal, *words)
-        monkeypatch.setattr(export_import, "KEPT_BYTES", 0)
+        monkeypatch.setattr(export_command, "KEPT_BYTES", 0)
         assert await say(terminal, *words) == kept
     keys = [json.loads(line).get("key") for line in kept.splitlines()]
     assert keys == [None, "a/3", "a/0", "a/1", "a/2", None]

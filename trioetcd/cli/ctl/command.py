@@ -24,6 +24,9 @@ type Run = Callable[[Invocation], Awaitable[None]]
 Command = command.Command[Run]
 
 
+# An entry names the module of a command, which is imported on first use.  `since` is the release
+# that has introduced the command, because an abbreviation belongs to the oldest one.  `is_short`
+# marks the commands that end within moments; only they start faster through lazy imports.
 CATALOG = Catalog[Run](
     "trioetcd.cli",
     {
@@ -58,8 +61,8 @@ CATALOG = Catalog[Run](
         ),
         "Back up and copy data": (
             Entry("snapshot", "ctl.commands.snapshot", since=ETCD),
-            Entry("export", "tools.export.export_import", since=(0, 1)),
-            Entry("import", "tools.export.export_import", since=(0, 1)),
+            Entry("export", "tools.export.export_command", since=(0, 1)),
+            Entry("import", "tools.export.import_command", since=(0, 1)),
             Entry("apply", "tools.apply.command", since=(0, 12)),
             Entry("make-mirror", "ctl.commands.mirror", since=ETCD),
         ),

@@ -17,7 +17,11 @@ type Range = tuple[int, int]  # the first and the last revision
 
 
 class ImportRecord:
-    """The revisions in which the keys under a prefix were imported.  Pure."""
+    """The revisions in which the keys under a prefix were imported.  Pure.
+
+    It begins with the stored ranges of earlier imports.  The running import notes its writes, and
+    the keys that it skips because they are equal.  Those count as imported only after `review`.
+    """
 
     def __init__(self, prefix: bytes, ranges: Iterable[Range] = ()) -> None:
         self.prefix = prefix
@@ -38,7 +42,10 @@ class ImportRecord:
 
     @property
     def claims_all_older_keys(self) -> bool:
-        """Whether release 0.8 has begun it with all revisions up to an earlier release's import."""
+        """Whether it begins at revision 1, and so claims keys that no import may have written.
+
+        Release 0.8 began a record in this way if an earlier release had imported the prefix.
+        """
         return bool(self._ranges) and self._ranges[0][0] == 1
 
     def since(self, revision: int, *, adding: Iterable[Range]) -> ImportRecord:
@@ -69,8 +76,9 @@ class ImportRecord:
         `others` counts, by revision, the keys under the prefix that the record lacks.  A revision
         is adopted only if all of its keys are equal, since one transaction can write several.
         """
-        self._written.update(self._equal.keys() - (others - self._equal).keys())
-        self._ranges = self._joined(partial(_is_free, sorted(others - self._equal)))
+        foreign = others - self._equal  # the revisions that keep a key of another program
+        self._written.update(self._equal.keys() - foreign.keys())
+        self._ranges = self._joined(partial(_is_free, sorted(foreign)))
         self._written.clear()
         self._equal.clear()
 
