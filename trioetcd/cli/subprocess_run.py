@@ -38,6 +38,7 @@ class Launcher:
 
     def __init__(self, console: Console, *, passes_input: bool = False) -> None:
         self._console = console
+        # For `trio.run_process`, None passes our own input on, and b"" is an empty input.
         self._stdin = None if passes_input and console.is_process else b""
         is_own = console.environ is os.environ
         self._environ = os_processes.inherited_environment() if is_own else console.environ
@@ -68,13 +69,14 @@ class Launcher:
         stop: trio.Event,
         *,
         grace: float,
-        hurry: float,
+        short_grace: float,
     ) -> None:
         """Like `run`, but the program's descendants are stopped with it, and are waited for.
 
-        They are killed `grace` seconds after `stop` is set, and `hurry` seconds after a
-        cancellation or this process's death.  Without HAS_GUARDIAN, only the program itself is
-        stopped, and Trio kills it after 5 seconds.
+        They are killed `grace` seconds after `stop` is set, and `short_grace` seconds after a
+        cancellation or this process's death.  The *guardian* does that: a Python process between
+        this one and the program, which reports `status N` or `errno N` through a pipe.  Without
+        HAS_GUARDIAN, only the program itself is stopped, and Trio kills it after 5 seconds.
         """
         if not HAS_GUARDIAN:
             async with move_on_when(stop):
@@ -90,7 +92,15 @@ class Launcher:
         reading, writing = os.pipe()
         with FileIO(reading) as results:
             with FileIO(writing, "w"):
-                arguments = os.getpid(), writing, grace, hurry, " ".join(self._ignored), ctype
+                ignored = " ".join(self._ignored)
+                arguments = (
+                    os.getpid(),
+                    writing,
+                    grace,
+                    short_grace,
+                    ignored,
+                    ctype,
+                )  # of its `main`
                 program = sys.executable, "-I", "-S", guardian.__file__
                 words = [*map(str, (*program, *arguments)), *command]
                 status = await self._run(
@@ -154,6 +164,7 @@ def _not_started(program: str, error: OSError) -> str:
 
 
 def _ended(status: int) -> tuple[str, int]:
+    """The arguments of ChildFailed for a status, which is negative for a signal."""
     if status > 0:
         return f"exit status {status}", status
     name = (signal.strsignal(-status) or str(-status)).partition(":")[0]  # macOS adds the number

@@ -9,10 +9,11 @@ If the command exits by itself, nothing is stopped.  Otherwise all processes get
 that remain get SIGKILL:
 
 - after `grace`, if the guardian has received SIGTERM, or if a signal has ended the command;
-- after the shorter `hurry`, if it has received `HURRY`, or if its parent is gone.
+- after `short_grace`, if it has received `HURRY`, or if its parent is gone.
 
-If Ctrl-C has ended the command, the others have received it too, and get `hurry` before SIGTERM.
-A process that cannot be stopped, such as another user's, is reported and waited for.
+If Ctrl-C has ended the command, the others have received it too, so SIGTERM is delayed by
+`short_grace`.  A process that cannot be stopped, such as another user's, is reported and waited
+for.
 
 The command inherits all that the guardian was given, except the descriptor for the result.  That
 result is `status N`, with a negative N for a signal, or `errno N` if the command cannot start.
@@ -40,11 +41,21 @@ _FROM_TERMINAL = {signal.SIGINT, signal.SIGQUIT, signal.SIGHUP}  # the command g
 
 
 class Guardian:
-    def __init__(self, parent: int, grace: float, hurry: float) -> None:
-        self._parent, self._grace, self._hurry = parent, grace, hurry
+    """Waits for signals, and sends SIGTERM and SIGKILL at their planned times.
+
+    The times are infinite until `_plan_stop` is called, and a later call can only bring them
+    forward.  SIGTERM is sent once.  SIGKILL is repeated at every look, since processes may fork.
+    """
+
+    def __init__(self, parent: int, grace: float, short_grace: float) -> None:
+        self._parent, self._grace, self._short_grace = parent, grace, short_grace
         self._terminate_at = self._kill_at = self._first_kill_at = inf
         self._has_terminated = self._has_warned = False
         self._status: int | None = None  # of the command
+
+    @property
+    def _is_stopping(self) -> bool:
+        return self._kill_at < inf
 
     def run(self, command: list[str], ignored: list[signal.Signals]) -> int:
         """Return the command's status once it has exited, or once all processes have been stopped.
@@ -64,16 +75,16 @@ class Guardian:
             signal.pthread_sigmask(signal.SIG_SETMASK, mask)
 
         child = subprocess.Popen(command, close_fds=False, preexec_fn=in_child)
-        while self._reap(child.pid) and (self._status is None or self._kill_at < inf):
+        while self._reap(child.pid) and (self._status is None or self._is_stopping):
             if os.getppid() != self._parent:
-                self._stop(self._hurry)
+                self._plan_stop(self._short_grace)
             self._send_due_signals()
             self._wait()
         assert self._status is not None
         child.returncode = self._status
         return self._status
 
-    def _stop(self, seconds: float, delay: float = 0.0) -> None:
+    def _plan_stop(self, seconds: float, delay: float = 0.0) -> None:
         """Plan SIGTERM after `delay`, and SIGKILL `seconds` later, unless they are due sooner."""
         self._terminate_at = min(self._terminate_at, time.monotonic() + delay)
         self._kill_at = min(self._kill_at, time.monotonic() + delay + seconds)
@@ -81,13 +92,15 @@ class Guardian:
     def _reap(self, command: int) -> bool:
         """Collect the children that have ended, and return whether others remain."""
         with suppress(ChildProcessError):
-            while (ended := os.waitpid(-1, os.WNOHANG))[0]:
-                if ended[0] == command and self._status is None:
-                    self._status = os.waitstatus_to_exitcode(ended[1])
+            while True:
+                process, status = os.waitpid(-1, os.WNOHANG)
+                if not process:
+                    return True
+                if process == command and self._status is None:
+                    self._status = os.waitstatus_to_exitcode(status)
                     if self._status < 0:
                         is_ctrl_c = self._status == -signal.SIGINT
-                        self._stop(self._grace, delay=self._hurry if is_ctrl_c else 0.0)
-            return True
+                        self._plan_stop(self._grace, delay=self._short_grace if is_ctrl_c else 0.0)
         return False
 
     def _send_due_signals(self) -> None:
@@ -100,9 +113,8 @@ class Guardian:
             refused = _send_to_descendants(signal.SIGTERM, signal.SIGCONT)
         if refused:
             self._warn(f"this user may not send signals to {', '.join(refused)}")
-        elif (
-            now >= self._first_kill_at + DYING_SECONDS
-        ):  # it hangs in the kernel, or /proc hides it
+        elif now >= self._first_kill_at + DYING_SECONDS:
+            # A process hangs in the kernel, or /proc hides it.
             self._warn("SIGKILL has not ended all of its processes")
 
     def _warn(self, cause: str) -> None:
@@ -114,12 +126,12 @@ class Guardian:
 
     def _wait(self) -> None:
         received: signal.struct_siginfo | None
-        if self._kill_at == inf:
+        if not self._is_stopping:
             received = signal.sigwaitinfo(_AWAITED)
         elif (received := signal.sigtimedwait(_AWAITED, LOOK_SECONDS)) is None:
             return
         if received.si_signo != signal.SIGCHLD:
-            self._stop(self._hurry if received.si_signo == HURRY else self._grace)
+            self._plan_stop(self._short_grace if received.si_signo == HURRY else self._grace)
 
 
 def _prctl(option: int, value: int) -> None:
@@ -146,7 +158,7 @@ def _send_to_descendants(*numbers: int) -> list[str]:
             if state != b"Z":
                 names[process] = f"{name.decode(errors='replace')})"
     found, refused = children.pop(os.getpid(), []), []
-    for process in found:
+    for process in found:  # the list grows by each process's children
         found += children.pop(process, [])
         try:
             for number in numbers:
@@ -159,9 +171,15 @@ def _send_to_descendants(*numbers: int) -> list[str]:
 
 
 def main(
-    parent: str, descriptor: str, grace: str, hurry: str, ignored: str, ctype: str, *command: str
+    parent: str,
+    descriptor: str,
+    grace: str,
+    short_grace: str,
+    ignored: str,
+    ctype: str,
+    *command: str,
 ) -> None:
-    """`grace` and `hurry` are seconds, and `ignored` names the signals that the command ignores.
+    """`grace` and `short_grace` are seconds, and `ignored` names the command's ignored signals.
 
     `ctype` is `=` and the value of LC_CTYPE, or empty if that is not set.  It is an argument
     because Python changes the variable in the C locale (PEP 538).
@@ -170,7 +188,7 @@ def main(
     os.environ.pop("LC_CTYPE", None)
     if ctype:
         os.environ["LC_CTYPE"] = ctype.removeprefix("=")
-    guardian = Guardian(int(parent), float(grace), float(hurry))
+    guardian = Guardian(int(parent), float(grace), float(short_grace))
     signals = [signal.Signals[name] for name in ignored.split()]
     try:
         result = f"status {guardian.run([*command], signals)}"

@@ -26,7 +26,9 @@ from trioetcd.wire.pb import etcdserverpb, mvccpb
 from trioetcd.wire.support.tasks import background_tasks
 
 SIGNALS = (signal.SIGINT, signal.SIGTERM)
-STOP_SECONDS = 5  # between SIGTERM and SIGKILL, for a command whose lock is lost
+# A command that has to stop gets SIGTERM, and SIGKILL after a grace period.  This is the least
+# grace while its lock is still held, and the most once the lock is lost.
+STOP_SECONDS = 5
 
 
 class Interruption:
@@ -41,21 +43,21 @@ class Interruption:
         self.scope = trio.CancelScope()
         self.is_holding = False
         self.runs_command = False
-        self.asked = trio.Event()
+        self.stop_requested = trio.Event()
 
     def signalled(self, number: int) -> None:
         if self.runs_command:
             if number == signal.SIGTERM:
-                self.asked.set()
-        elif self.is_holding and not self.asked.is_set():
-            self.asked.set()
+                self.stop_requested.set()
+        elif self.is_holding and not self.stop_requested.is_set():
+            self.stop_requested.set()
         else:
             self.scope.cancel()
 
     async def hold(self) -> None:
         """Wait for a signal."""
         self.is_holding = True
-        await self.asked.wait()
+        await self.stop_requested.wait()
 
 
 async def until_signal(work: Callable[[Interruption], Awaitable[None]]) -> None:
@@ -102,9 +104,9 @@ async def lock(invocation: Invocation) -> None:
     async def work(interruption: Interruption) -> None:
         try:
             if command:
-                async with command_lock(client, encoded(name), ttl, _hurry(ttl)) as held:
+                async with command_lock(client, encoded(name), ttl, _short_grace(ttl)) as held:
                     interruption.runs_command = True
-                    await _run_with(launcher, held, command, interruption.asked, ttl)
+                    await _run_with(launcher, held, command, interruption.stop_requested, ttl)
             else:
                 async with client.lock(encoded(name), ttl=ttl) as held:
                     await _show_key(invocation.session, client, held.key)
@@ -115,8 +117,11 @@ async def lock(invocation: Invocation) -> None:
     await until_signal(work)
 
 
-def _hurry(ttl: int) -> float:
-    """The seconds from SIGTERM to SIGKILL, if the lock is lost or this process is killed."""
+def _short_grace(ttl: int) -> float:
+    """The seconds from SIGTERM to SIGKILL, if the lock is lost or this process is killed.
+
+    The lease is longer by this time, so that the command has ended before the lock passes on.
+    """
     return min(ttl / 2, STOP_SECONDS) if HAS_GUARDIAN else STOP_SECONDS
 
 
@@ -128,9 +133,11 @@ async def _run_with(
         "ETCD_LOCK_KEY": held.key.decode(errors="surrogateescape"),
         "ETCD_LOCK_REV": str(held.token),
     }
-    grace, hurry = max(ttl, STOP_SECONDS), _hurry(ttl)  # the lease is renewed during `grace`
+    grace = max(ttl, STOP_SECONDS)  # after our own SIGTERM; the lease is renewed meanwhile
     try:
-        await launcher.run_guarded(command, variables, stop, grace=grace, hurry=hurry)
+        await launcher.run_guarded(
+            command, variables, stop, grace=grace, short_grace=_short_grace(ttl)
+        )
     except ChildFailed as failed:
         raise CommandFailed(str(failed), failed.status) from failed
 
