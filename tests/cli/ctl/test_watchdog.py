@@ -12,7 +12,7 @@ from tests.cli.ctl.delays import delay
 from tests.cli.ctl.terminal import open_terminal, say
 from tests.cli.tools.doctor.advice.operator import Operator, operate
 from trioetcd.cli.ctl.session import TIMED_OUT
-from trioetcd.cli.ctl.watchdog import DISK_STALL, STALL_SECONDS, STALLED, Watchdog
+from trioetcd.cli.ctl.watchdog import DISK_STALL, STALL_SECONDS, STALLED, Look, Watchdog
 from trioetcd.cli.errors import Exit
 from trioetcd.cli.tools.du import measure
 from trioetcd.client.maintenance import Maintenance
@@ -69,7 +69,7 @@ async def test_behind_a_balancer_the_member_with_the_call_counts(
 ):
     async def look(*_):
         has_call = next(members) == "ours"
-        return trio.current_time() * (has_call == is_hung), has_call
+        return Look(trio.current_time() * (has_call == is_hung), has_call)
 
     members = cycle(["ours", "second", "third"])
     monkeypatch.setattr(Watchdog, "_look", look)
@@ -88,7 +88,7 @@ async def test_behind_a_balancer_the_member_with_the_snapshot_counts(
         """Every third look reaches the real member, whose metrics have to show the call."""
         if next(members) == "ours":
             return await real_look(watchdog, endpoint)
-        return 0.0, False
+        return Look(0.0, False)
 
     members, real_look = cycle(["ours", "second", "third"]), Watchdog._look
     monkeypatch.chdir(tmp_path)
@@ -168,7 +168,7 @@ def test_du_judges_only_the_member_that_sends_its_snapshot(first, monkeypatch):
     async def look(watchdog, endpoint):
         """As without metrics, a healthy member may have the call."""
         is_first = endpoint == watchdog._session.endpoints[0]
-        return (inf, False) if is_first else (0.0, True)
+        return Look(inf, False) if is_first else Look(0.0, True)
 
     async def play(operator: Operator) -> None:
         if first == "stopped":

@@ -1,9 +1,16 @@
-"""Reads the versions of one key, without transferring any other key."""
+"""Reads the versions of one key, without transferring any other key.
+
+There are two sources.  A read at a past revision gives the version of that time, whose
+`mod_revision`, `create_revision` and `version` lead to earlier ones.  A read cannot show a
+deletion, though, and costs a call for each version.  So deletions and long histories come from a
+`Replay`, which is a watch between two revisions, and reads narrow down what it has to cover.
+"""
 
 from collections import deque
 from collections.abc import AsyncIterator, Awaitable, Callable
 from contextlib import aclosing
 from dataclasses import dataclass
+from typing import NamedTuple
 
 from trioetcd.cli.ctl.replay import Replay
 from trioetcd.cli.ctl.session import Session
@@ -22,6 +29,14 @@ class Version:
     kv: KeyValue
     is_delete: bool
     omitted: int = 0  # bytes that were cut off the value
+
+
+class _Span(NamedTuple):
+    """Where the versions between two revisions can be found."""
+
+    kept: list[Version]  # the version that a compaction in that span has left, if there is one
+    start: int  # the later versions are in the revisions from `start` to `end`, which may be none
+    end: int
 
 
 @dataclass(frozen=True)
@@ -44,12 +59,16 @@ class KeyHistory:
             yield version
 
     async def newest(self, count: int, first: int = 0, last: int = 0) -> list[Version]:
-        """The last `count` items of `versions`, without reading the earlier ones."""
+        """The last `count` items of `versions`, without reading the earlier ones.
+
+        It reads backwards from `last`, one version at a time, up to SINGLE_READS or to a revision
+        at which the key is absent.  The remaining versions are replayed.
+        """
         kept, start, end = await self._span(first, last)
         latest = deque[Version]()
         while len(latest) < min(count, SINGLE_READS) and start <= end:
             kv = await self._at(end)
-            if kv is None:
+            if kv is None:  # otherwise each replay below would search for the last change again
                 end = await Replay(self.session, self.key, b"", start, end).narrowed_last()
             if kv is None or kv.mod_revision < start:
                 break
@@ -94,18 +113,18 @@ class KeyHistory:
         with self.session.limit():
             return (await client.range(self.key, b"", keys_only=True)).revision
 
-    async def _span(self, first: int, last: int) -> tuple[list[Version], int, int]:
-        """The version that a compaction has kept, if any, and the revisions of the later ones."""
+    async def _span(self, first: int, last: int) -> _Span:
         present = await self._present()
         start, end = first or 1, min(last or present, present)
         readable = await self.first_readable(start, present)
         if readable == start:
-            return [], start, end
+            return _Span([], start, end)
         kv = await self._at(readable)
         kept = [Version(kv.mod_revision, kv, False)] if kv and kv.mod_revision <= end else []
-        return kept, readable + 1, end
+        return _Span(kept, readable + 1, end)
 
     async def _replayed(self, start: int, end: int) -> AsyncIterator[Version]:
+        """If the key exists at `end`, its last change is known, and the replay can stop there."""
         kv = await self._at(end, keys_only=True) if start <= end else None
         last = kv.mod_revision if kv else end
         if start <= last:
@@ -114,7 +133,11 @@ class KeyHistory:
                 yield Version(event.revision, event.kv, event.is_delete)
 
     async def _start_of_newest(self, count: int, start: int, end: int) -> int:
-        """A late revision from which on there are at least `count` versions, or all of them."""
+        """A late revision from which on there are at least `count` versions, or all of them.
+
+        It counts backwards.  A key's `version` is the number of its puts since its creation, so one
+        read counts a whole generation.  A deletion counts as one version.
+        """
         while count > 0 and start <= end:
             kv = await self._at(end, keys_only=True)
             if kv is None:
@@ -139,7 +162,11 @@ class KeyHistory:
         return await _bisect(low, high, has_reached)
 
     async def _late_deletion(self, start: int, end: int) -> int:
-        """The revision of a deletion, usually the last, of a key that is absent at `end`; or 0."""
+        """The revision of a deletion, usually the last, of a key that is absent at `end`; or 0.
+
+        Reads at doubling distances look for a revision at which the key exists, and a bisection
+        finds a deletion after it.  If they find none, a replay of the deletions decides.
+        """
 
         async def is_absent(revision: int) -> bool:
             return await self._at(revision, keys_only=True) is None

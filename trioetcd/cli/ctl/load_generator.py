@@ -51,6 +51,10 @@ class Report:
 class LoadGenerator:
     """A number of writers; each has one write under way at a time.
 
+    A run has three phases.  All writers connect, and the first failure to do so ends the run.  Then
+    the numbers of the writes go into a channel, from which any idle writer takes the next one.  At
+    last the channel is closed, and the writers finish their writes.
+
     Each writer is opened in its own task, because Trio's work at a checkpoint grows with the number
     of cancel scopes around it.
     """
@@ -61,16 +65,17 @@ class LoadGenerator:
         self._open_writer = open_writer
         self._writers = writers
         self._observer = observer
-        self._send, self._receive = trio.open_memory_channel[int](writers)
+        self._issued, self._to_write = trio.open_memory_channel[int](writers)
         self._connecting = trio.Semaphore(MAX_CONNECTING_WRITERS)
-        self._connected, self._finished = trio.Semaphore(0), trio.Semaphore(0)  # count the writers
+        # Each writer releases each of these once, and `_wait_for_all` acquires them.
+        self._connected, self._finished = trio.Semaphore(0), trio.Semaphore(0)
         self._stopped = trio.Event()
         self._failure: Exception | None = None  # of a writer that could not connect
 
     async def run_for(self, seconds: float, rate: int) -> Report:
         """Write at a rate per second; writes that the writers are too slow for are left out."""
 
-        async def send() -> None:
+        async def issue_at_rate() -> None:
             due_at = trio.current_time()
             deadline = due_at + seconds
             for number in count():
@@ -79,12 +84,12 @@ class LoadGenerator:
                     return
                 due_at += 1 / rate
                 try:
-                    self._send.send_nowait(number)
+                    self._issued.send_nowait(number)
                 except trio.WouldBlock:
-                    await self._send.send(number)
+                    await self._issued.send(number)
                     due_at = max(due_at, trio.current_time())
 
-        return await self._run(send)
+        return await self._run(issue_at_rate)
 
     def stop(self) -> None:
         """Begin no more writes; those under way are finished."""
@@ -93,27 +98,27 @@ class LoadGenerator:
     async def run_all(self, writes: int) -> Report:
         """Make a number of writes, as fast as they are answered."""
 
-        async def send() -> None:
+        async def issue_all() -> None:
             for number in range(writes):
-                await self._send.send(number)
+                await self._issued.send(number)
 
-        return await self._run(send)
+        return await self._run(issue_all)
 
-    async def _run(self, send: Callable[[], Awaitable[None]]) -> Report:
+    async def _run(self, issue: Callable[[], Awaitable[None]]) -> Report:
         async with background_tasks(*[self._write_each] * self._writers):
             async with move_on_when(self._stopped):
                 await self._wait_for_all(self._connected)
             if self._failure is not None:
                 raise self._failure
             if not self._stopped.is_set():
-                await self._measure(send)
+                await self._measure(issue)
         return self.report
 
-    async def _measure(self, send: Callable[[], Awaitable[None]]) -> None:
+    async def _measure(self, issue: Callable[[], Awaitable[None]]) -> None:
         async with self._observer():
             began = trio.current_time()
-            async with self._send, move_on_when(self._stopped):
-                await send()
+            async with self._issued, move_on_when(self._stopped):
+                await issue()
             await self._wait_for_all(self._finished)
             self.report.total = trio.current_time() - began
 
@@ -131,10 +136,10 @@ class LoadGenerator:
                 self.stop()
                 return
             self._connected.release()
-            async for number in self._receive:
+            async for number in self._to_write:
                 await self._time(write, number)
             self._finished.release()
-            await trio.sleep_forever()
+            await trio.sleep_forever()  # the connection stays open for the observer
 
     async def _time(self, write: Write, number: int) -> None:
         began = trio.current_time()

@@ -89,22 +89,25 @@ async def long_work(
 ) -> AsyncIterator[None]:
     """Like `Session.limit`, but each response of the cluster or `endpoint` restarts the default.
 
-    `path` is that of the block's call, by which the watchdog finds the member that has it.
+    If the user has set --command-timeout, only that limit applies.  Otherwise the block fails after
+    `max_seconds`, after the default of that flag without a response to a probe, or when the
+    watchdog finds a stall.  `path` is that of the block's call, by which the watchdog finds the
+    member that has it.
     """
     if not endpoint:
         await session.client()  # it has to be opened outside of any cancel scope
-    seconds = inf if session.has_own_limit else session.parsed.seconds("command-timeout")
+    max_silence = inf if session.has_own_limit else session.parsed.seconds("command-timeout")
     has_responded = False
 
     async def probe() -> None:
         # The deadline that moves is not around the block: a call sends its deadline to the server.
         nonlocal has_responded
-        with trio.move_on_after(seconds) as patience:
+        with trio.move_on_after(max_silence) as silence:
             while True:
                 await trio.sleep(PROBE_SECONDS)
                 if await _responds(session, endpoint, work):
-                    has_responded, patience.deadline = True, trio.current_time() + seconds
-        limit.cancel()
+                    has_responded, silence.deadline = True, trio.current_time() + max_silence
+        limit.cancel()  # the block then fails as if its time were over
 
     endpoints = [endpoint] if endpoint else session.endpoints
     method = path.rpartition("/")[2]
@@ -118,6 +121,7 @@ async def long_work(
             ):
                 yield
     except (CommandFailed, MaybeApplied) as error:
+        # A cluster that has not responded to any probe gets the usual error of a dead cluster.
         if not (work is Work.WRITE and has_responded):
             raise
         raise CommandFailed(f"{reason_of(error)}; {MAYBE_APPLIED}") from error

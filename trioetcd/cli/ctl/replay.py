@@ -70,47 +70,51 @@ class Replay:
         wanted = WatchRange(self.key, self.end, self.first)
         if await has_reliable_watches(self.session):
             watch = FiniteWatch(endpoints, wanted._replace(puts=self.needs_puts))
-            async with aclosing(self._read(watch, self.last, asks=True)) as batches:
+            async with aclosing(self._read(watch, self.last, asks_progress=True)) as batches:
                 async for batch in batches:
                     yield batch
-            # A report may come from an older member, to which a proxy has changed meanwhile.
+            # Unless events have reached `last`, a report of progress has ended the watch.  It may
+            # come from an older member, to which a proxy has changed meanwhile, so ask again.
             if watch.next_revision > self.last or await has_reliable_watches(self.session):
                 return
             wanted = wanted._replace(start_revision=watch.next_revision)
         await self._require_all_deletions()
-        if (last := await self._last_change()) is None:
+        if (last := await self._last_change()) is None:  # `events` drops the other keys
             wanted, last = wanted._replace(key=ALL, range_end=ALL), self.last
-        async with aclosing(self._read(PagedWatch(endpoints, wanted), last, asks=False)) as batches:
+        async with aclosing(
+            self._read(PagedWatch(endpoints, wanted), last, asks_progress=False)
+        ) as batches:
             async for batch in batches:
                 yield batch
         await self._require_all_deletions()  # a compaction may have overtaken the watch
 
     async def _require_all_deletions(self) -> None:
+        """With `needs_all_deletions`, raise Compacted unless `first - 1` can still be read."""
         if self.needs_all_deletions:
             await self._page(self.key, b"", self.first - 1)
 
-    async def _read(self, watch: Watch, last: int, *, asks: bool) -> AsyncGenerator[Batch]:
-        """The watch's batches until one reaches revision `last`; `asks` for reports of progress."""
+    async def _read(self, watch: Watch, last: int, *, asks_progress: bool) -> AsyncGenerator[Batch]:
+        """The watch's batches until one reaches revision `last`."""
         if last < watch.next_revision:
             return
         async with AsyncExitStack() as stack:
             async with long_work(self.session, WORK):
                 await stack.enter_async_context(watch)
             progress = stack.enter_context(Progress(self.session.console))
-            if asks:
+            if asks_progress:
                 watch.ask_progress()
             while True:
                 with self.session.own_limit():
-                    batch = await self._next(watch, asks=asks)
+                    batch = await self._next(watch, asks_progress=asks_progress)
                 yield batch
                 if batch.revision >= last:
                     return
                 progress.reach(WORK, batch.revision - self.first, last - self.first)
 
-    async def _next(self, watch: Watch, *, asks: bool) -> Batch:
+    async def _next(self, watch: Watch, *, asks_progress: bool) -> Batch:
         with trio.move_on_after(QUIET_SECONDS):
             return await anext(watch)
-        if asks:
+        if asks_progress:
             watch.ask_progress()  # the last response may have come from a lagging member
         async with long_work(self.session, WORK):
             return await anext(watch)
@@ -138,7 +142,9 @@ class Replay:
         A key can exist for a single revision, so no revision later than `after` can be skipped.
         """
         earlier = range(self.last - 1, after - 1, -1)
-        total, size = len(earlier), max(COUNTS_PER_CALL * PAGE_KEYS // max(count, PAGE_KEYS), 1)
+        total = len(earlier)
+        # The revisions in one call: fewer for a large range, since each count visits all its keys.
+        size = max(COUNTS_PER_CALL * PAGE_KEYS // max(count, PAGE_KEYS), 1)
         with Progress(self.session.console) as progress:
             while revisions := earlier[:size]:
                 try:
@@ -161,7 +167,7 @@ class Replay:
         try:
             await self._page(ALL, ALL, 1)  # no key is that old
         except (Compacted, PermissionDenied) as error:
-            return isinstance(error, Compacted)
+            return isinstance(error, Compacted)  # the permission is checked first
         return True
 
     async def _page(self, key: bytes, end: bytes, revision: int) -> Listing:
@@ -170,6 +176,7 @@ class Replay:
             return await client.range(key, end, revision=revision, limit=PAGE_KEYS, keys_only=True)
 
     async def _counts(self, revisions: Sequence[int]) -> list[int]:
+        """The number of keys at each of these revisions, read in one transaction."""
         read = partial(etcdserverpb.RangeRequest, key=self.key, range_end=self.end, count_only=True)
         request, client = etcdserverpb.TxnRequest(), await self.session.client()
         for revision in revisions:

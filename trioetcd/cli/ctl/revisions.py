@@ -1,6 +1,12 @@
 """Looks into history: the revision at a time, and the keys at a revision or between two.
 
-Only members of trioetcd know times, since their last start.
+Only members of trioetcd know times, since their last start.  Their `/debug/revisions` responds with
+the JSON fields `now` (the member's clock), `at` (the second that was asked for) and `known_since`
+(the start of its record), and with one of these:
+
+    revision                  the store's revision at that time
+    revisions, clocks_differ  the candidates, and the seconds by which the time is uncertain
+    before, after             the nearest known revisions and times, or null; the time is unknown
 """
 
 import json
@@ -146,6 +152,7 @@ async def _ask(session: Session, query: str) -> dict[str, Any]:
         refusals.append(answer)
     if not refusals:
         raise failures[0]
+    # A gap in a member's record explains most, and otherwise the record that begins first.
     return min(refusals, key=lambda answer: (not answer.get("before"), answer["known_since"]))
 
 
@@ -255,17 +262,17 @@ async def _stretches(
     pairs: AsyncIterator[Pair], progress: Progress
 ) -> AsyncIterator[tuple[bytes, bytes]]:
     """The first and the last key of each stretch in which changed keys are close together."""
-    first = last = b""
-    count = began = ended = 0
+    first = last = b""  # the changed keys at the ends of the stretch; no `first`: none has begun
+    count = first_number = last_number = 0  # keys so far, and that count at `first` and at `last`
     async for old, new in pairs:
         count += 1
         if count % PROGRESS_KEYS == 0:
             progress.show(f"compared {count} keys")
         if (kv := old or new) and _differs(old, new):
             if not first:
-                first, began = kv.key, count
-            last, ended = kv.key, count
-        if first and (count - ended > GAP_KEYS or count - began >= STRETCH_KEYS):
+                first, first_number = kv.key, count
+            last, last_number = kv.key, count
+        if first and (count - last_number > GAP_KEYS or count - first_number >= STRETCH_KEYS):
             yield first, last
             first = b""
     if first:

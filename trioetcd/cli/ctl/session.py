@@ -133,6 +133,11 @@ async def connect(
 class Session:
     """Connects at the first call; the exit stack `clients` closes the clients.
 
+    A block or a call that runs out of time raises CommandFailed, and adds its endpoints to
+    `silent`.  When a command fails, `main.py` explains why those are unreachable, so a command
+    that has said so itself clears `silent`.  Wherever a method takes `seconds`, 0 means
+    --command-timeout.
+
     Commands know and print endpoints without the passwords that were typed inside them.
     """
 
@@ -238,7 +243,7 @@ class Session:
         except CommandFailed as failure:
             if cause_of(failure.text) is not Cause.DEADLINE:
                 raise
-            return await self.client()  # it logs in when the cluster responds
+            return await self.client()  # the open client, which logs in when the cluster responds
 
     async def client_at(self, access: Access, endpoint: str) -> Client:
         """A new client, for another cluster or for one endpoint."""
@@ -374,7 +379,7 @@ def access_of(parsed: Parsed, ask_password: Callable[[str], str]) -> Access:
 
 def secured_access(
     parsed: Parsed,
-    before: str = "",
+    flag_prefix: str = "",
     *,
     user: str = "",
     password: str = "",
@@ -382,13 +387,13 @@ def secured_access(
     skip_verify: bool = False,
     server_name: str = "",
 ) -> Access:
-    """Access by the flags whose names begin with `before`; any certificate turns TLS on.
+    """Access by the flags with a prefix, such as `dest-`; any certificate turns TLS on.
 
     Raises:
         CommandFailed: a certificate without its key, or a key without its certificate.
     """
-    certificate, key = parsed.text(f"{before}cert"), parsed.text(f"{before}key")
-    authorities = parsed.text(f"{before}cacert")
+    certificate, key = parsed.text(f"{flag_prefix}cert"), parsed.text(f"{flag_prefix}key")
+    authorities = parsed.text(f"{flag_prefix}cacert")
     if bool(certificate) != bool(key):
         raise Misused(f"KeyFile and CertFile must both be present[key: {key}, cert: {certificate}]")
     tls = TLSSettings(
@@ -398,7 +403,7 @@ def secured_access(
         skip_verify=skip_verify,
         server_name=server_name,
     )
-    is_plain = parsed.is_on(f"{before}insecure-transport")
+    is_plain = parsed.is_on(f"{flag_prefix}insecure-transport")
     secure = bool(certificate or authorities or server_name) or not is_plain
     secure |= skip_verify and parsed.text("layout") != "3.5"  # etcdctl 3.6 takes it to mean TLS
     return Access(tls, secure, user, password, token, _options(parsed))

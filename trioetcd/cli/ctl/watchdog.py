@@ -8,6 +8,7 @@ count as stalled while they have a leader and yet apply no log entry.
 from collections.abc import AsyncIterator, Sequence
 from contextlib import asynccontextmanager, suppress
 from math import inf
+from typing import NamedTuple
 
 import trio
 
@@ -25,6 +26,7 @@ LOOK_SECONDS = 10.0  # between two looks at the members, and before the first
 BALANCER_TRIES = 15  # in one look; enough to meet a given member of five in 96 % of the looks
 DISK_STALL = "trioetcd_disk_stalled_seconds"
 STALLED = f"no progress for {STALL_SECONDS:.0f} s; run `trioetcd ctl doctor`"
+UNMEASURED = inf  # the length of a stall that shows only in calls; it counts as no progress at all
 _DEFRAGMENT = "Defragment"
 
 
@@ -61,8 +63,20 @@ async def unless_stalled(
         raise CommandFailed(Reason(f"{TIMED_OUT}: {STALLED}", Cause.DEADLINE))
 
 
+class Look(NamedTuple):
+    """What one look at an endpoint shows."""
+
+    stalled_seconds: float  # 0 for a healthy member; UNMEASURED if it is stalled and has no figure
+    may_have_call: bool  # whether the watched call may be running at this member
+
+
 class Watchdog:
-    """Keeps a deadline that moves with each sign of progress."""
+    """Waits until STALL_SECONDS have passed since the last sign of progress.
+
+    The caller may report progress, such as a chunk that has arrived.  If it reports none for
+    LOOK_SECONDS, the watchdog looks at the members.  A member that has been stalled for N seconds
+    made progress N seconds ago.
+    """
 
     def __init__(self, session: Session, endpoints: Sequence[str], method: str) -> None:
         self._session = session
@@ -77,7 +91,8 @@ class Watchdog:
     async def prepare(self) -> None:
         """etcd applies nothing while it defragments, so it can be judged only beforehand."""
         if self._method == _DEFRAGMENT:
-            self._excused = {one for one in self._endpoints if (await self._look(one))[0] < inf}
+            looks = {endpoint: await self._look(endpoint) for endpoint in self._endpoints}
+            self._excused = {one for one in looks if looks[one].stalled_seconds < UNMEASURED}
 
     async def wait_for_stall(self) -> None:
         while trio.current_time() < self._progress_at + STALL_SECONDS:
@@ -93,14 +108,13 @@ class Watchdog:
         """
         for _ in range(BALANCER_TRIES):
             looks = (await ask_all(self._endpoints, self._look)).values()
-            working = [seconds for seconds, may_have_call in looks if may_have_call]
-            stall = min(working or [seconds for seconds, _ in looks])
-            if working or stall >= LOOK_SECONDS:
+            with_call = [look for look in looks if look.may_have_call]
+            stall = min(look.stalled_seconds for look in with_call or looks)
+            if with_call or stall >= LOOK_SECONDS:
                 break
         return stall
 
-    async def _look(self, endpoint: str) -> tuple[float, bool]:
-        """For how many seconds a member has been stalled, and whether the call may be there."""
+    async def _look(self, endpoint: str) -> Look:
         from trioetcd.cli.ctl.member_http import fetch_page  # slow to import
 
         metrics = Samples()
@@ -109,12 +123,14 @@ class Watchdog:
         seconds = disk_stall(metrics)
         if seconds is None:
             is_stalled = endpoint not in self._excused and await self._applies_nothing(endpoint)
-            seconds = inf if is_stalled else 0.0
+            seconds = UNMEASURED if is_stalled else 0.0
         started, ended = (
             metrics.number(f"grpc_server_{event}_total", grpc_method=self._method)
             for event in ("started", "handled")
         )
-        return seconds, started > ended or not (metrics.values or seconds)
+        # Only metrics show calls.  Without them, a healthy member gets the benefit of the doubt.
+        may_have_call = started > ended if metrics.values else seconds == 0
+        return Look(seconds, may_have_call)
 
     async def _applies_nothing(self, endpoint: str) -> bool:
         """Whether a member is silent, or fails to apply a request although it has a leader."""
@@ -122,7 +138,7 @@ class Watchdog:
             before = await status_of(self._session, endpoint)
             if not before.leader or before.isLearner:
                 return False
-            with suppress(CommandFailed):
+            with suppress(CommandFailed):  # the request passes through the log, and has timed out
                 await alarms_of(self._session, endpoint)
                 return False
             after = await status_of(self._session, endpoint)

@@ -34,7 +34,7 @@ _WORDS = re.compile(r'"(?:[^"\\]++|\\.)*+"|\'[^\']*\'|[^\'"\s]\S*[^\'"\s]?')
 _QUOTED = r'("(?:[^"\\]++|\\.)*+"|`[^`]*`)'
 _COMPARE = re.compile(rf"\s*{_QUOTED}(?:\)(?:\s+(\S+)(?:\s+{_QUOTED})?)?)?")  # Go's "%q) %s %q"
 _Compare = etcdserverpb.Compare
-RESULTS = {"=": 0, ">": 1, "<": 2, "!=": 3}
+RESULTS = {"=": _Compare.EQUAL, ">": _Compare.GREATER, "<": _Compare.LESS, "!=": _Compare.NOT_EQUAL}
 MAX_LINES = 100_000  # servers accept 128 in each part by default
 INCOMPLETE = "the input must have three parts, and an empty line after each of them"
 
@@ -71,7 +71,7 @@ def parse_compare(line: str) -> etcdserverpb.Compare:
         raise CommandFailed(text, Exit.INVALID_INPUT) from error
     if result not in RESULTS:
         raise _malformed(line)
-    compare.result = RESULTS[result]  # type: ignore[assignment]
+    compare.result = RESULTS[result]
     return compare
 
 
