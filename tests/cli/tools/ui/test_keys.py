@@ -6,7 +6,7 @@ import pytest
 import trio
 
 from tests.cli.tools.ui.pages import Asked, Browser, open_pages
-from trioetcd.cli.tools.ui import keys as tree
+from trioetcd.cli.tools.ui import key_tree
 from trioetcd.cli.tools.values.value_views import (
     HEX_BYTES,
     TEXT_BYTES,
@@ -67,7 +67,7 @@ async def test_folders_are_passed_however_full_they_are(browser: Browser, sizes:
 @pytest.fixture
 def read(browser: Browser, monkeypatch: pytest.MonkeyPatch) -> list[int]:
     """How many keys each read of the cluster has got."""
-    monkeypatch.setattr(tree, "BUDGET_SECONDS", 1e9)
+    monkeypatch.setattr(key_tree, "BUDGET_SECONDS", 1e9)
     read: list[int] = []
     range_ = browser.client.range
 
@@ -86,7 +86,7 @@ async def test_a_page_reads_few_keys(browser: Browser, read: list[int]):
     await fill(browser, *(f"a/{n:05}" for n in range(9000)), *(f"b{n:04}" for n in range(1000)))
     page = await browser.read("folder?prefix=")
     assert page["entries"][0] == {"path": "a/", "folder": True, "keys": 9000}
-    assert len(page["entries"]) < 2 * tree.PAGE_ENTRIES + tree.MAX_KEYS
+    assert len(page["entries"]) < 2 * key_tree.PAGE_ENTRIES + key_tree.MAX_KEYS
     assert len(read) < 8
     assert sum(read) < 500
 
@@ -95,8 +95,8 @@ async def test_a_page_reads_few_keys(browser: Browser, read: list[int]):
 async def test_a_page_of_keys_is_one_read(browser: Browser, read: list[int]):
     await fill(browser, *(f"a/{n:05}" for n in range(5000)))
     page = await browser.read("folder?prefix=a/")
-    assert len(page["entries"]) == tree.PAGE_ENTRIES
-    assert read == [tree.PAGE_ENTRIES]
+    assert len(page["entries"]) == key_tree.PAGE_ENTRIES
+    assert read == [key_tree.PAGE_ENTRIES]
 
 
 # -- Values

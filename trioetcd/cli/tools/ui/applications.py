@@ -25,6 +25,7 @@ PAGE_KEYS = 1_000  # in one read of the search for namespaces
 SEARCHED_KEYS = 10_000  # after which that search stops
 MAX_NAMESPACES = 50  # that are checked
 TIGHT_SHARE = 0.9  # of a quota; a limit of bytes refuses writes before its last byte is used
+# A schedule's entry in the directory, or a dead letter.  The group is the namespace.
 _JOB_KEY = re.compile(rb"(.*?)__(?:directory/schedules/|.*/dead/[0-9a-f-]{16})", re.DOTALL)
 
 # In the order in which the page shows them.

@@ -1,12 +1,6 @@
-"""Reads and writes keys for the page: the tree, values, history, search and edits.
+"""Reads and writes keys for the page: the tree, values, history, search and edits."""
 
-Listing the tree skips a folder by starting the next read after its last possible key.  The number
-of keys in the folder is the difference of the two responses' counts.
-"""
-
-import re
 import unicodedata
-from dataclasses import dataclass
 from http import HTTPStatus
 
 import trio
@@ -17,6 +11,7 @@ from trioetcd.cli.tools.attribution import attributions
 from trioetcd.cli.tools.ui.cluster import Cluster
 from trioetcd.cli.tools.ui.diff_lines import changed_lines
 from trioetcd.cli.tools.ui.failures import READING, needing
+from trioetcd.cli.tools.ui.key_tree import level
 from trioetcd.cli.tools.ui.protocol import (
     JSONObject,
     Query,
@@ -29,10 +24,10 @@ from trioetcd.cli.tools.ui.protocol import (
 )
 from trioetcd.cli.tools.values.kubernetes import kind_of
 from trioetcd.cli.tools.values.value_views import piece, readable, views_of
-from trioetcd.client import Client, KeyValue, Listing
+from trioetcd.client import KeyValue, Listing
 from trioetcd.client import key as condition_on
 from trioetcd.client.txn import Operation, delete, get
-from trioetcd.client.values import prefix_end, prefix_range
+from trioetcd.client.values import prefix_range
 from trioetcd.wire.pb import etcdserverpb
 
 SEARCH_KEYS = 1_000  # keys in one read
@@ -201,77 +196,6 @@ async def search(cluster: Cluster, query: Query, send_line: Send) -> None:
 def _folded(key: bytes) -> str:
     """The form in which texts are equal that differ in case, or in how accents are encoded."""
     return unicodedata.normalize("NFC", text_of(key).casefold())
-
-
-# The tree
-
-PAGE_ENTRIES = 100
-# Keys in one read; the number adapts to how many of them are shown.  Without folders, one read is
-# a page.
-FIRST_KEYS, LEAST_KEYS, MAX_KEYS = PAGE_ENTRIES, 4, 200
-# Slow reads make a page shorter; the first page has the smaller budget, since it shows first.
-BUDGET_SECONDS, LATER_BUDGET_SECONDS = 0.1, 0.5
-_FOLDER = re.compile(rb"/*[^/]+/")  # slashes at the beginning of a key make no level
-
-
-@dataclass
-class Entry:
-    path: bytes  # the whole key or prefix
-    is_folder: bool
-    keys: int = 1  # number of keys in a folder
-
-
-@dataclass(frozen=True)
-class Level:
-    entries: list[Entry]
-    rest: bytes  # start of the next page; empty at the end
-    revision: int
-
-
-async def level(client: Client, prefix: bytes, start: bytes = b"", revision: int = 0) -> Level:
-    """A page of the entries under a prefix from `start` on, at `revision`.  Raises EtcdError."""
-    entries: list[Entry] = []
-    first, end = prefix_range(prefix)
-    at, keys = start or first, FIRST_KEYS
-    ends = trio.current_time() + (LATER_BUDGET_SECONDS if start else BUDGET_SECONDS)
-    open_folder: tuple[Entry, int] | None = None  # and how many keys there were from its first on
-    while True:
-        found = await client.range(at, end, limit=keys, revision=revision, keys_only=True)
-        revision = revision or found.revision
-        if open_folder is not None:
-            folder, count = open_folder
-            folder.keys, open_folder = count - found.count, None
-        taken = _take(found, prefix, entries)
-        if not found.more:
-            return Level(entries, b"", revision)
-        last = entries[-1]
-        if last.is_folder:  # it may continue in the next read
-            open_folder = last, found.count - taken
-            at = prefix_end(last.path)
-        else:
-            at = last.path + b"\0"
-        if len(entries) >= PAGE_ENTRIES or trio.current_time() > ends:
-            if open_folder is not None:
-                rest = await client.range(at, end, limit=1, revision=revision, keys_only=True)
-                last.keys = found.count - taken - rest.count
-                at = at if rest.items else b""
-            return Level(entries, at, revision)
-        few = last.is_folder and taken == 0  # all of them were in one folder
-        keys = max(keys // 4, LEAST_KEYS) if few else min(keys * 2, MAX_KEYS)
-
-
-def _take(found: Listing, prefix: bytes, entries: list[Entry]) -> int:
-    """Add the entries of some keys; returns how many keys came before the last entry's first."""
-    taken = 0
-    for number, kv in enumerate(found.items):
-        folder = _FOLDER.match(kv.key, len(prefix))
-        path = kv.key[: folder.end()] if folder else kv.key
-        if folder and entries and entries[-1].path == path:
-            entries[-1].keys += 1
-            continue
-        entries.append(Entry(path, folder is not None))
-        taken = number
-    return taken
 
 
 # Edits: each succeeds only if the key is still as it was shown

@@ -77,9 +77,9 @@ async def access(cluster: Cluster, query: Query) -> JSONObject:
         ]
 
     with cluster.session.limit():
-        names = await auth.users(), await auth.roles()
-    await run_parallel(PARALLEL_CALLS, names[0], ask_user)
-    await run_parallel(PARALLEL_CALLS, names[1], ask_role)
+        user_names, role_names = await auth.users(), await auth.roles()
+    await run_parallel(PARALLEL_CALLS, user_names, ask_user)
+    await run_parallel(PARALLEL_CALLS, role_names, ask_role)
     return {
         "edition": edition,
         "enabled": status.enabled if status else None,
@@ -112,7 +112,7 @@ def _range_words(key: bytes, end: bytes) -> JSONObject:
 # Times of revisions
 
 MAX_REVISIONS = 20  # revisions in one request: each takes about ten reads, once
-LANES = 4
+PARALLEL_SEARCHES = 4
 
 
 async def times(cluster: Cluster, query: Query) -> JSONObject:
@@ -126,13 +126,17 @@ async def times(cluster: Cluster, query: Query) -> JSONObject:
         if (second := await _second_of(cluster, endpoints[0], revision)) is not None:
             cluster.times[revision] = second
 
-    await run_parallel(LANES, [one for one in wanted if one not in cluster.times], find)
+    await run_parallel(PARALLEL_SEARCHES, [one for one in wanted if one not in cluster.times], find)
     found = {revision: cluster.times.get(revision) for revision in wanted}
     return {"times": {revision: second for revision, second in found.items() if second}}
 
 
 async def _second_of(cluster: Cluster, endpoint: str, revision: int) -> int | None:
-    """The Unix second of a revision; 0 if the member will never know it, and None if not yet."""
+    """The Unix second of a revision; 0 if the member will never know it, and None if not yet.
+
+    A response has the `revision` at the time in question, the second `since` which that revision
+    was current, and the second at which the member's record begins, `known_since`.
+    """
     latest = await _ask(cluster, endpoint, "ago=0")
     low, high = latest.get("known_since", 0), latest.get("since", 0)
     if latest.get("revision", 0) < revision:

@@ -59,7 +59,15 @@ _NO_STATUS = (
 
 
 class Monitor:
-    """Polls a cluster in `run`; `latest` returns the last result, and waits for the first."""
+    """Polls a cluster in `run`; `latest` returns the last result, and waits for the first.
+
+    The page must not show an old result as current, which two rules prevent:
+
+    - A call of `cached` counts as an open page.  If none was open, the call shortens the long pause
+      between polls, and discards a result that is older than SECONDS, so that `latest` waits.
+    - While a poll takes LATE_SECONDS longer than the previous one, members have probably stopped
+      responding.  The last result is then marked as outdated, and its health is not "good".
+    """
 
     def __init__(self, invocation: Invocation, client: Client) -> None:
         self._invocation = invocation
@@ -67,32 +75,32 @@ class Monitor:
         self._applications = Report(unchecked=[_NOT_YET])
         self._namespaces: deque[bytes] = deque(maxlen=MAX_NAMESPACES)  # that pages have opened
         self._obstacle = _NOT_YET  # why the applications cannot be checked; empty if they can
-        self._late_at = inf  # from then on, the last result is outdated
+        self._outdated_at = inf  # from then on, the last result is outdated
         self._samples: deque[JSONObject] = deque(maxlen=SAMPLES)
-        self._event_json: JSONObject = {}
-        self._has_looked = trio.Event()
-        self._looked_at = -inf
-        self._asked_at = -OPEN_SECONDS
-        self._pause = trio.CancelScope()
+        self._overview: JSONObject = {}  # the last result; empty if there is none, or it is too old
+        self._has_overview = trio.Event()
+        self._polled_at = -inf
+        self._page_asked_at = -OPEN_SECONDS
+        self._pause = trio.CancelScope()  # around the sleep between two polls
         self._has_actors: dict[str, bool] = {}  # by endpoint: whether trioetcd answers there
 
     async def latest(self) -> JSONObject:
         while not (found := self.cached()):
-            await self._has_looked.wait()
+            await self._has_overview.wait()
         return found
 
     def cached(self) -> JSONObject:
         """The last result, without waiting; empty until there is a recent one."""
         now = trio.current_time()
-        if not self._is_open:
+        if not self._is_page_open:
             self._pause.deadline = min(self._pause.deadline, now + WAKE_SECONDS)
-            if self._event_json and now - self._looked_at > SECONDS:  # an old "good" would mislead
-                self._event_json, self._has_looked = {}, trio.Event()
-        self._asked_at = now
-        if not self._event_json:
+            if self._overview and now - self._polled_at > SECONDS:  # an old "good" would mislead
+                self._overview, self._has_overview = {}, trio.Event()
+        self._page_asked_at = now
+        if not self._overview:
             return {}
-        overview = _with_applications(self._event_json, self._applications)
-        if now > self._late_at:
+        overview = _with_applications(self._overview, self._applications)
+        if now > self._outdated_at:
             health = "unknown" if overview["health"] == "good" else overview["health"]
             overview |= {"is_outdated": True, "health": health}
         return {**overview, "samples": list(self._samples), "now": now}
@@ -112,14 +120,14 @@ class Monitor:
             await self._poll_members()
 
     @property
-    def _is_open(self) -> bool:
-        return trio.current_time() - self._asked_at < OPEN_SECONDS
+    def _is_page_open(self) -> bool:
+        return trio.current_time() - self._page_asked_at < OPEN_SECONDS
 
     async def _poll_applications(self) -> None:
         session, due = self._invocation.session, -inf
         while True:
             began = trio.current_time()
-            if self._obstacle or not self._is_open:
+            if self._obstacle or not self._is_page_open:
                 self._applications = Report(unchecked=[self._obstacle or _NOT_YET])
                 due = -inf
             elif began >= due:
@@ -131,43 +139,43 @@ class Monitor:
 
     async def _poll_members(self) -> None:
         before: ClusterFacts | None = None
-        looked, took = trio.current_time(), inf
+        previous_at, took = trio.current_time(), inf
         while True:
             began = trio.current_time()
             allowed = took + LATE_SECONDS
-            self._late_at = min(self._late_at, began + allowed)
+            self._outdated_at = min(self._outdated_at, began + allowed)
             try:
                 facts = await gather_facts(self._invocation.session)
                 # Hashes read every key, so they are requested only to explain an alarm.
                 if any(kind == "CORRUPT" for _, kind in facts.alarms):
                     await add_hashes(self._invocation.session, facts)
                 now = trio.current_time()
-                await self._take(facts, before, now - looked)
-                before, looked = facts, now
-            except (
-                CommandFailed,
-                OSError,
-                ValueError,
-            ) as error:  # for example, a certificate file was deleted
+                await self._build_overview(facts, before, now - previous_at)
+                before, previous_at = facts, now
+            except (CommandFailed, OSError, ValueError) as error:  # as for a deleted certificate
                 what = Finding(
                     Severity.CRITICAL, "cannot read the status of the cluster", str(error)
                 )
-                self._event_json = {
+                self._overview = {
                     "members": [],
                     "answering": None,
                     "findings": [_finding(what, Shell())],
                     "health": "critical",
                 }
-            self._looked_at = trio.current_time()
-            self._has_looked.set()
-            took = self._looked_at - began
-            if took > allowed and self._event_json["answering"] == len(self._event_json["members"]):
-                continue  # members may have stopped after their first responses
-            self._late_at = inf
+            self._polled_at = trio.current_time()
+            self._has_overview.set()
+            took = self._polled_at - began
+            if took > allowed and self._overview["answering"] == len(self._overview["members"]):
+                # A late poll in which all have responded is suspect: members may have stopped after
+                # their first responses.  So the result stays outdated, and the next poll begins.
+                continue
+            self._outdated_at = inf
             with trio.CancelScope() as self._pause:
-                await trio.sleep(SECONDS if self._is_open else IDLE_SECONDS)
+                await trio.sleep(SECONDS if self._is_page_open else IDLE_SECONDS)
 
-    async def _take(self, facts: ClusterFacts, before: ClusterFacts | None, seconds: float) -> None:
+    async def _build_overview(
+        self, facts: ClusterFacts, before: ClusterFacts | None, seconds: float
+    ) -> None:
         asked = (*before.members, *before.replicas) if before else ()
         older = {one.endpoint: one.metrics for one in asked}
         scrapes = {at: metrics for at, metrics in older.items() if metrics is not None}
@@ -181,7 +189,7 @@ class Monitor:
         by_name = {one.name or one.endpoint: one for one in facts.members}
         self._samples.append(_sample(rows, trio.current_time()))
         members = [self._member(row, by_name.get(row.name)) for row in rows]
-        self._event_json = {
+        self._overview = {
             "members": members,
             "answering": sum(one["role"] not in ("silent", "not started") for one in members),
             "is_listed": not facts.list_error,
