@@ -5,7 +5,7 @@ from dataclasses import replace
 
 from trioetcd.cli.ctl.prometheus import parse
 from trioetcd.cli.tools.doctor.diagnosis import Certificate, diagnose
-from trioetcd.cli.tools.monitor.cluster_facts import ClusterFacts, MemberFacts
+from trioetcd.cli.tools.monitor.cluster_facts import ClusterFacts, KeysHash, MemberFacts
 from trioetcd.wire.pb import etcdserverpb as pb
 
 NOW = datetime.datetime(2026, 6, 1, tzinfo=datetime.UTC)
@@ -35,7 +35,7 @@ def member(number: int, metrics: str = GOOD, **status: object) -> MemberFacts:
         f"m{number}",
         status=said,
         metrics=parse(metrics),
-        hash=(77, 500, 3),
+        hash=KeysHash(77, 500, 3),
         clock=1_000_000.0,
     )
 

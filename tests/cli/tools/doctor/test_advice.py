@@ -23,7 +23,7 @@ from trioetcd.cli.ctl.flags import GLOBAL, with_environment
 from trioetcd.cli.pflag import parse_flags
 from trioetcd.cli.tools.doctor.advice import Shell, program_name, shell_of
 from trioetcd.cli.tools.doctor.diagnosis import diagnose
-from trioetcd.cli.tools.monitor.cluster_facts import ClusterFacts
+from trioetcd.cli.tools.monitor.cluster_facts import ClusterFacts, KeysHash
 from trioetcd.cli.util import command as offline
 from trioetcd.cli.util.certificates import authority, issue, new_key
 from trioetcd.cli.util.main import GLOBAL as OFFLINE_GLOBAL
@@ -171,7 +171,7 @@ def facts_of_all_kinds() -> list[ClusterFacts]:
         facts.alarms = [(3, "CORRUPT"), (3, "NOSPACE")]
         facts.unstarted = [pb.Member(ID=0xAB, peerURLs=["http://10.0.0.9:2380"])]
         found.append(facts)
-        different = cluster(replace(one, hash=(78, 500, 3)))
+        different = cluster(replace(one, hash=KeysHash(78, 500, 3)))
         different.auth_enabled = False
         for each in different.members:
             each.endpoint = each.endpoint.replace("127.0.0.1", "10.0.0.1")

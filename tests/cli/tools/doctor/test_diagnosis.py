@@ -30,7 +30,7 @@ from trioetcd.cli.tools.doctor.diagnosis import Certificate, diagnose
 from trioetcd.cli.tools.doctor.findings import grouped
 from trioetcd.cli.tools.doctor.performance import KINDS, needs_second_look
 from trioetcd.cli.tools.monitor.client_stats import ClientStats
-from trioetcd.cli.tools.monitor.cluster_facts import ClusterFacts, MemberFacts
+from trioetcd.cli.tools.monitor.cluster_facts import ClusterFacts, KeysHash, MemberFacts
 from trioetcd.cli.util.certificates import authority, issue, new_key
 from trioetcd.server.node.embedded_node import StandardLog
 from trioetcd.server.node.ports import PeerTLS
@@ -157,14 +157,14 @@ def test_learners_and_unlisted_endpoints_make_no_majority():
 
 def test_different_hashes_are_critical_only_where_they_can_be_compared():
     facts = cluster()
-    facts.members[2].hash = (78, 500, 3)
+    facts.members[2].hash = KeysHash(78, 500, 3)
     found = said_of(facts)
     assert "CRITICAL the data of m3 differs from that of the other members" in found
     assert "--join and --replace" in found
-    facts.members[1].hash = (79, 500, 3)
+    facts.members[1].hash = KeysHash(79, 500, 3)
     assert "CRITICAL members hold different data at revision 500" in said_of(facts)
-    facts.members[1].hash = (77, 500, 3)
-    facts.members[2].hash = (78, 500, 9)  # compacted further: not to be compared
+    facts.members[1].hash = KeysHash(77, 500, 3)
+    facts.members[2].hash = KeysHash(78, 500, 9)  # compacted further: not to be compared
     assert said_of(facts).startswith("ADVICE the members' data could not")
 
 
@@ -471,7 +471,7 @@ def test_a_member_that_abstains_is_named_and_keeps_its_data():
 @pytest.mark.parametrize(
     "survivor",
     [
-        replace(member(3, GOOD.replace("a1", "b2")), hash=(5, 500, 3)),
+        replace(member(3, GOOD.replace("a1", "b2")), hash=KeysHash(5, 500, 3)),
         MemberFacts("http://m3", 3, "m3", error=error_text(OtherHistory())),
         MemberFacts("http://m3", 3, "m3", error="connection refused"),
     ],
@@ -507,7 +507,7 @@ def test_a_listed_member_with_another_history_is_not_called_a_stray_machine():
 
 
 def test_a_member_of_unknown_origin_with_other_data_may_have_the_only_older_ones():
-    found = said_of(cluster(replace(member(3, GOOD.replace(ORIGIN, "")), hash=(5, 500, 3))))
+    found = said_of(cluster(replace(member(3, GOOD.replace(ORIGIN, "")), hash=KeysHash(5, 500, 3))))
     assert "only this member has the old data" in found
     assert "m3 reported no origin" in found
     assert not re.search("member remove|--replace", found)
@@ -520,7 +520,7 @@ def test_a_first_member_that_the_others_have_never_seen_is_not_to_be_removed():
 
 
 def test_hashes_of_different_compactions_are_reported_as_not_compared():
-    found = said_of(cluster(replace(member(3), hash=(5, 500, 9))))
+    found = said_of(cluster(replace(member(3), hash=KeysHash(5, 500, 9))))
     assert "could not be compared (m1, m2: revision 500, compacted at 3; m3: " in found
 
 

@@ -8,7 +8,7 @@ from tests.cli.tools.doctor.samples import GOOD, cluster, member, said_of
 from trioetcd.cli.ctl.prometheus import parse
 from trioetcd.cli.ctl.session import error_text
 from trioetcd.cli.tools.doctor import disk_space
-from trioetcd.cli.tools.monitor.cluster_facts import ClusterFacts, MemberFacts
+from trioetcd.cli.tools.monitor.cluster_facts import ClusterFacts, KeysHash, MemberFacts
 from trioetcd.wire.errors import LogIncomplete, MemberDamaged
 from trioetcd.wire.pb import etcdserverpb as pb
 
@@ -21,7 +21,7 @@ def holding(number: int, size: int, used: int, *, compacted: int) -> MemberFacts
     assert one.status is not None
     one.status.dbSize, one.status.dbSizeInUse = size * MIB, used * MIB
     one.status.header.CopyFrom(pb.ResponseHeader(revision=500))
-    return replace(one, hash=(77, 500, compacted))
+    return replace(one, hash=KeysHash(77, 500, compacted))
 
 
 def all_holding(size: int, used: int, *, compacted: int) -> ClusterFacts:

@@ -14,6 +14,7 @@ from trioetcd import NodeSettings
 from trioetcd.cli.ctl.session import error_text
 from trioetcd.cli.tools.doctor.diagnosis import diagnose
 from trioetcd.cli.tools.doctor.findings import Severity, grouped
+from trioetcd.cli.tools.monitor.cluster_facts import KeysHash
 from trioetcd.wire.errors import LogIncomplete, MemberDamaged, MemberDiskFull, OtherHistory
 from trioetcd.wire.net.memory_network import MemoryNetwork
 
@@ -34,7 +35,7 @@ def of_another_cluster(**changes):
     ("replica", "words"),
     [
         (of_another_cluster(), "belongs to another cluster"),
-        (of_another_cluster(hash=(78, 500, 3)), "belongs to another cluster"),
+        (of_another_cluster(hash=KeysHash(78, 500, 3)), "belongs to another cluster"),
         (member(4), None),
         (replace(member(4), lag=6000), "is behind"),
         (member(4, LATE), "is behind"),
@@ -45,8 +46,8 @@ def of_another_cluster(**changes):
         (failing(4, error_text(OtherHistory())), "has writes that the cluster lacks"),
         (failing(4, error_text(MemberDiskFull())), "is low on disk space"),
         (member(4, LATE + "trioetcd_disk_aside 1"), "is low on disk space"),
-        (replace(member(4), hash=(78, 500, 3)), "has data that differs from the voters'"),
-        (replace(member(4), hash=(78, 400, 3)), None),
+        (replace(member(4), hash=KeysHash(78, 500, 3)), "has data that differs from the voters'"),
+        (replace(member(4), hash=KeysHash(78, 400, 3)), None),
     ],
 )
 def test_the_trouble_of_a_replica_is_one_warning(replica, words):

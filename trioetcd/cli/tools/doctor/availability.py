@@ -1,6 +1,8 @@
 """Findings about members that do not serve: they are down, unreachable, or have no leader.
 
-Such a member fails many other checks too, so those examine only the members `in_service`.
+Such a member fails many other checks too, so those examine only the members `in_service`.  That
+includes the check of connections between members.  A failing connection to an absent member is
+therefore no finding of its own, and is added to the evidence of that member's finding here.
 """
 
 import shlex
@@ -65,6 +67,7 @@ def in_service(facts: ClusterFacts) -> ClusterFacts:
 
 
 def _may_serve(one: MemberFacts) -> bool:
+    """A member that only rejects this user may serve others."""
     has_usable_disk = not (disk_space.is_aside(one) or one.has_hung_disk)
     return cause_of(one.error) in (None, *LOGIN_ERRORS) and has_usable_disk
 
@@ -119,7 +122,10 @@ def _starting(facts: ClusterFacts) -> Iterator[Finding]:
 
 
 def _why_running(one: MemberFacts, facts: ClusterFacts) -> tuple[str, ...]:
-    """The state of a member that runs despite its error, and the fix; empty if it may be down."""
+    """For a member that runs despite its error, the words after its name and the steps of the fix.
+
+    The result is empty if the member may be down.
+    """
     if connection_problem(one.error) is ConnectionProblem.EXPIRED_CERTIFICATE:
         return (
             " has an expired certificate",
@@ -219,7 +225,7 @@ def _unstarted(added: etcdserverpb.Member, severity: Severity, facts: ClusterFac
     elif not added.isLearner:
         fix = ["# start it with the variables that `member add` printed", _IF_QUORUM_IS_LOST]
     view = in_service(facts)
-    dials = _added_findings(view, replace(view, unstarted=[added]))
+    dials = _further_dials(view, replace(view, unstarted=[added]))
     return Finding(
         severity,
         f"{who} was added and has never started",
@@ -253,10 +259,10 @@ def _leaderless(one: MemberFacts, evidence: str, fix: tuple[str, ...]) -> Findin
 def _failing_dials(facts: ClusterFacts, members: list[MemberFacts]) -> list[Finding]:
     """The findings about connections from and to these members, which are not in service."""
     view = in_service(facts)
-    return _added_findings(view, replace(view, members=[*view.members, *members]))
+    return _further_dials(view, replace(view, members=[*view.members, *members]))
 
 
-def _added_findings(view: ClusterFacts, wider: ClusterFacts) -> list[Finding]:
+def _further_dials(view: ClusterFacts, wider: ClusterFacts) -> list[Finding]:
     """The failing connections that involve a member which `wider` has, and `view` lacks."""
     reported = list(peers.findings(view))
     return [one for one in peers.findings(wider) if one not in reported]

@@ -1,4 +1,8 @@
-"""Findings about the continuous backup, from the members' metrics."""
+"""Findings about the continuous backup, from the members' metrics.
+
+Every member with a destination has the metric `info`, and an `error` for each activity that fails.
+Only the leader writes the backup, so only the leader has `lag_seconds`.
+"""
 
 from collections.abc import Iterator
 
@@ -142,7 +146,10 @@ def _failures(one: MemberFacts) -> Iterator[Finding]:
 
 
 def _unshared(members: list[MemberFacts]) -> Iterator[Finding]:
-    """Followers that have listed the same destination, and not found the leader's history."""
+    """Followers that have listed the same destination, and not found the leader's history.
+
+    A listing counts only if it is more recent than the history's beginning.
+    """
     for leader in members:
         for written in _labels(leader, "history_seconds"):
             age = _value(leader, "history_seconds") or 0.0

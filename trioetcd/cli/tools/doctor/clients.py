@@ -52,13 +52,15 @@ async def client_findings(session: Session, facts: ClusterFacts, now: float) -> 
     """At most one finding for each kind of trouble; `now` is in Unix seconds."""
     soon = now + CERTIFICATE_DAYS * 86400
     shown = {one: _in_metrics(one, soon) for one in (*facts.members, *facts.replicas)}
-    listings = await ask_all(filter(shown.get, shown), partial(listing_of, session))
+    troubled = [one for one in shown if shown[one]]
+    listings = await ask_all(troubled, partial(listing_of, session))
     if not listings:
         return []
     own = own_certificate(session)
     expiries = _Expiries(soon, None, "")
     if own is not None:
         expiries = _Expiries(soon, int(own.not_after.timestamp()), f"{own.serial:x}")
+    # For each trouble, the texts of its cases, each with the members that have seen it.
     cases = defaultdict[Trouble, dict[str, set[str]]](lambda: defaultdict(set))
     for one, listing in listings.items():
         if listing.found is None:

@@ -3,6 +3,13 @@
 Compaction frees old revisions, and defragmentation returns free pages to the disk;
 `trioetcd ctl reclaim` does both.  Where that would free nothing, present keys fill the database,
 and the finding says so.
+
+Space can be short in two ways.  A database near its *quota* raises the alarm NOSPACE under its
+member's ID.  A member whose *disk* has no room left steps aside, and if too few others have room,
+NOSPACE is raised under the pseudo-ID `DISKS`.  A disk is *tight* when it is nearly full.
+
+Each shortage is reported once, so the milder checks leave out what a graver one reports.  The
+advice names a deletion, a compaction or a defragmentation only if the figures show that it helps.
 """
 
 from collections.abc import Iterator
@@ -133,7 +140,7 @@ def full(facts: ClusterFacts) -> Iterator[Finding]:
     members = [member for member in _alarmed(facts) if member != DISKS]
     named = f"alarm NOSPACE of {', '.join(f'{member:x}' for member in members)}"
     disks = "".join(f"; {disk}" for disk in _tight_disks(facts))
-    if DISKS in _alarmed(facts) and not lacks_writing_majority(facts):  # see `stepped_aside`
+    if DISKS in _alarmed(facts) and not lacks_writing_majority(facts):  # `stepped_aside` has that
         evidence = f"too few members have disk space to form a quorum{disks}"
         fix = (
             *_disk_fix(facts),
@@ -157,7 +164,7 @@ def full(facts: ClusterFacts) -> Iterator[Finding]:
 
 
 def lacks_writing_majority(facts: ClusterFacts) -> bool:
-    """Whether a majority runs, but is none without its members that have stepped aside."""
+    """Whether the running voters are a majority only if those that have stepped aside count."""
     voters = [one for one in facts.members if not one.is_learner]
     count = len(voters) + sum(not one.isLearner for one in facts.unstarted)
     aside = sum(map(is_aside, voters))
@@ -247,11 +254,13 @@ def nearly_full(facts: ClusterFacts) -> Iterator[Finding]:
 
 
 def _no_space_to_defragment(facts: ClusterFacts) -> Iterator[Finding]:
-    reported = [] if _alarmed(facts) and DISKS not in _alarmed(facts) else _tight_disks(facts)
+    # Tight disks have a finding already, unless a quota's alarm has silenced `nearly_full`.
+    is_only_quota_alarmed = _alarmed(facts) and DISKS not in _alarmed(facts)
+    reported = [] if is_only_quota_alarmed else _tight_disks(facts)
     for one, _ in answering_members(facts):
         if not (has_room_for_copy(one) or is_aside(one)):
             disk = disks_of(one)[0]
-            if disk in reported:  # as nearly full
+            if disk in reported:
                 continue
             lack = used_of(one) - second_database_room(disk.space)
             yield Finding.about(
@@ -344,6 +353,7 @@ def is_filled_by_keys(facts: ClusterFacts) -> bool:
 
 
 def _has_full_pages(one: MemberFacts) -> bool:
+    """Whether the pages in use alone fill the quota, so that a defragmentation is not enough."""
     return 0 < FULL_SHARE * quota_of(one) < used_of(one)
 
 
@@ -370,15 +380,20 @@ def _frees_a_disk(facts: ClusterFacts) -> bool:
     )
 
 
-def _frees(disk: DiskFacts, one: MemberFacts, history: float) -> bool:
-    """Whether a member has room on its database's disk without `history` bytes."""
-    if history <= max(FREE_BYTES, disk.warned_room / 10):
+def _frees(disk: DiskFacts, one: MemberFacts, freed_bytes: float) -> bool:
+    """Whether a member has room on its database's disk once these bytes of its rows are gone.
+
+    If a copy of the rest fits, a defragmentation returns all free pages to the disk.  Otherwise the
+    file keeps its size, and new rows go to the freed pages.  That is of no use to a member with
+    --reserve-defrag-space, which has room only while the copy fits.
+    """
+    if freed_bytes <= max(FREE_BYTES, disk.warned_room / 10):  # too little to be worth the advice
         return False
     space, free_pages = disk.space, size_of(one) - used_of(one)
-    if used_of(one) - history <= second_database_room(space):  # the file can then shrink
-        return history + free_pages > disk.missing
-    keeps_copy = one.metrics is None or one.metrics.get("trioetcd_disk_copy_bytes") != 0
-    return not keeps_copy and history > disk.missing  # new rows go to the freed pages
+    if used_of(one) - freed_bytes <= second_database_room(space):
+        return freed_bytes + free_pages > disk.missing
+    reserves_copy = one.metrics is None or one.metrics.get("trioetcd_disk_copy_bytes") != 0
+    return not reserves_copy and freed_bytes > disk.missing
 
 
 def _history_share(facts: ClusterFacts) -> float:
@@ -392,8 +407,7 @@ def _history_share(facts: ClusterFacts) -> float:
 def _compact_revision(one: MemberFacts) -> int:
     """From 3.6 on, a hash at the compacted revision names the compaction before the last one."""
     metric = one.metrics.number("etcd_debugging_mvcc_compact_revision") if one.metrics else 0.0
-    *_, compacted = one.hash or (0,)
-    return max(int(metric), compacted)
+    return max(int(metric), one.hash.compact_revision if one.hash else 0)
 
 
 def size_of(one: MemberFacts) -> int:

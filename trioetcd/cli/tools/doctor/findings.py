@@ -63,6 +63,7 @@ def grouped(findings: Sequence[Finding]) -> list[Finding]:
 
 
 def _merged(group: list[Finding]) -> Finding:
+    """List the names, and put the verb into the plural if they are the subject of the sentence."""
     group = sorted(group, key=lambda finding: finding.member)
     first = group[0]
     before, after = first.around
@@ -72,8 +73,9 @@ def _merged(group: list[Finding]) -> Finding:
     evidence = "; ".join(f"{finding.member}: {finding.evidence}" for finding in group)
     if all(finding.evidence == first.evidence for finding in group):
         evidence = first.evidence
-    members = Counter(fix for fix, _ in dict.fromkeys((one.fix, one.member) for one in group))
-    fixes = (_for_each(fix) if count > 1 else fix for fix, count in members.items())
+    # Each different fix appears once, and is reworded if it applies to several members.
+    sharing = Counter(fix for fix, _ in dict.fromkeys((one.fix, one.member) for one in group))
+    fixes = (_for_each(fix) if count > 1 else fix for fix, count in sharing.items())
     return Finding(first.severity, what, evidence, tuple(step for fix in fixes for step in fix))
 
 

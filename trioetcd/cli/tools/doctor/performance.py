@@ -31,7 +31,7 @@ ROUND_TRIP = Limit("etcd_network_peer_round_trip_time_seconds", 0.150)
 SAMPLES = 100  # with fewer samples the 99th percentile is only the largest
 RECENT_SLOW_SAMPLES = 2  # a single slow one confirms nothing
 WATCH_SECONDS = 2.0  # between the two looks
-STALLS = "trioetcd_long_steps_total"
+STALLS = "trioetcd_long_steps_total"  # a stall is a step of the event loop that takes over 20 ms
 SUSPICIOUS_STALLS = 10  # since the member started; a busy machine may cause a few
 STALLS_PER_SECOND = 1.0
 CPU_LIMIT, CPU_PAUSES = "trioetcd_cpu_limit_cores", "trioetcd_cpu_throttled_seconds_total"
@@ -42,6 +42,7 @@ THROTTLED_SECONDS = 1.0  # any client waits now and then
 _FASTER_DISK = "# give the member a faster disk, or one that no other program uses"
 _MORE_MEMORY = "# give the member enough memory to cache its whole database"
 
+# For each kind of work that can stall a member, what it was doing, and the remedy.
 KINDS = {
     "calls": (
         "decoding large or many requests",
@@ -119,14 +120,18 @@ def _was_slow(one: MemberFacts, limit: Limit) -> bool:
 
 
 def _slow_percentile(one: MemberFacts, limit: Limit) -> float | None:
-    """The 99th percentile, if it is above the limit and has not recovered."""
+    """The 99th percentile, if it is above the limit and has not recovered.
+
+    The samples since the earlier look decide.  An idle member has too few of those, so it counts as
+    slow only if even the median of all its samples is above the limit.
+    """
     if not _was_slow(one, limit):
         return None
     now = _metrics(one).buckets(limit.metric)
     before = _metrics(one.earlier).buckets(limit.metric) or now
     recent = {bound: count - before.get(bound, 0.0) for bound, count in now.items()}
     total = max(recent.values())
-    if total < RECENT_SLOW_SAMPLES:  # the member is idle: only a rule counts, and no episode
+    if total < RECENT_SLOW_SAMPLES:
         return quantile(0.99, now) if (quantile(0.5, now) or 0.0) > limit.seconds else None
     fast = max((count for bound, count in recent.items() if bound <= limit.seconds), default=0.0)
     percentile = quantile(0.99, recent) or 0.0

@@ -1,6 +1,10 @@
 """Finds the prefixes that hold most of a store's live bytes, at whatever depth they are.
 
 Pure.  The user has named neither a prefix nor a separator, so both are guessed.
+
+The keys are cut into *parts*, which form a tree of prefixes.  The choice descends from the root for
+as long as a prefix's largest parts tell more than the prefix itself: `/registry/pods/` is a better
+answer than `/registry/`, but one of a million small keys is no better than their folder.
 """
 
 import re
@@ -52,10 +56,15 @@ class PrefixTree(Tally):
     def largest_prefixes(self) -> list[Prefix]:
         """Call it after the last key.  No key is in two of them."""
         root = self._descend_to(b"")
-        found = _largest(_named(root, root.live_bytes)) if root.keys else []
+        found = _largest(_best_prefixes(root, root.live_bytes)) if root.keys else []
         return [_shortened(one, root) for one in found]
 
     def _descend_to(self, key: bytes) -> Prefix:
+        """Return the key's longest prefix.
+
+        Keys arrive in order, so a prefix that this key lacks is complete.  Only then are its sums
+        added to its parent's.
+        """
         path = self._path
         while not key.startswith(path[-1].name):
             done = path.pop()
@@ -83,10 +92,10 @@ def _shortened(prefix: Prefix, root: Prefix) -> Prefix:
     return prefix
 
 
-def _named(prefix: Prefix, total_bytes: int) -> Iterator[Prefix]:
+def _best_prefixes(prefix: Prefix, total_bytes: int) -> Iterator[Prefix]:
     if _is_told_by_parts(prefix, total_bytes):
         for part in prefix.parts:
-            yield from _named(part, total_bytes)
+            yield from _best_prefixes(part, total_bytes)
     else:
         yield prefix
 
@@ -99,7 +108,7 @@ def _is_told_by_parts(prefix: Prefix, total_bytes: int) -> bool:
     share = part.live_bytes / prefix.live_bytes
     if prefix.name == KUBERNETES:
         return True
-    if not prefix.name:
+    if not prefix.name:  # the root says nothing, so even a small part is better
         return share >= PART_SHARE / 10
     if part.keys == prefix.keys and not part.parts and not part.name.endswith((b"/", b":")):
         return False  # `app/` is a better name than `app/key`

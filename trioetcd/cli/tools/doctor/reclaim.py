@@ -15,6 +15,7 @@ A member is *aside* while it has stopped writing for lack of disk space.  It app
 from collections.abc import Sequence
 from contextlib import suppress
 from dataclasses import dataclass, field
+from typing import NamedTuple
 
 from trioetcd.actors.apply.alarms import DISKS
 from trioetcd.actors.backend.reclaim import FREE_BYTES, FULL_SHARE
@@ -60,14 +61,28 @@ _MAINTENANCE = "/etcdserverpb.Maintenance"
 _Alarm = etcdserverpb.AlarmRequest
 
 
+class Sizes(NamedTuple):
+    """A member's database, in bytes."""
+
+    before: int
+    after: int
+    quota: int  # 0: unknown, or none
+
+
+class Remaining(NamedTuple):
+    """The NOSPACE alarms that were not disarmed."""
+
+    unseen: list[MemberFacts]  # members that run, but cannot be asked whether they have space
+    refuses_writes: bool
+
+
 @dataclass
 class Report:
     """The steps and their results: text is printed at once, JSON at the end."""
 
     session: Session
     compacted: int = 0
-    # Size before, size after, quota.
-    sizes: dict[str, tuple[int, int, int]] = field(default_factory=dict)
+    sizes: dict[str, Sizes] = field(default_factory=dict)  # by member
     disarmed: list[str] = field(default_factory=list)
 
     def say(self, line: str) -> None:
@@ -83,11 +98,7 @@ class Report:
         """Print the result.  Raises CommandFailed if it has no form in the output format."""
         if self.session.style.format == "simple":
             return
-        names = ("before", "after", "quota")
-        sizes = [
-            {"member": name, **dict(zip(names, found, strict=True))}
-            for name, found in self.sizes.items()
-        ]
+        sizes = [{"member": name, **found._asdict()} for name, found in self.sizes.items()]
         payload = {"compacted": self.compacted, "members": sizes, "disarmed": self.disarmed}
         self.session.show(
             own_answer("", lambda: payload),
@@ -106,7 +117,7 @@ async def reclaim(invocation: Invocation) -> None:
         if one.error:
             session.console.complain(f"skipping {name_of(one)}: {one.error}")
     alarmed_at_start = [member for member, kind in facts.alarms if kind == "NOSPACE"]
-    was_measured = False  # the old revisions had to be measured, because space is short
+    was_measured = False  # whether space is short, and no member could tell the history's share
     if not invocation.parsed.is_on("keep-history"):
         was_measured = await add_history(session, facts) is not None
         if compaction_helps(facts):
@@ -116,14 +127,15 @@ async def reclaim(invocation: Invocation) -> None:
             report.say("old revisions are kept: a compaction would not help")
     before = _voters(facts)
     for one in before:
-        # etcd counts freed pages as in use until some later commit.
+        # etcd counts freed pages as in use until some later commit.  So after a compaction, or at a
+        # full etcd, the sizes cannot show whether a defragmentation helps.
         await _defragment(session, one, report, is_due=was_measured or bool(report.compacted))
     facts = await _ask_all(session)
     after = _voters(facts)
     sizes = {one.member_id: size_of(one) for one in before}
     for one in after:
         was = sizes.get(one.member_id, size_of(one))
-        report.sizes[name_of(one)] = (was, size_of(one), quota_of(one))
+        report.sizes[name_of(one)] = Sizes(was, size_of(one), quota_of(one))
     full = [one for one in after if _is_full(one, sizes, facts)]
     if full:
         report.announce("the database is still full; looking for the largest prefixes")
@@ -272,17 +284,16 @@ async def _disarm(
     short: Sequence[MemberFacts],
     report: Report,
     alarmed_at_start: list[int],
-) -> tuple[list[MemberFacts], bool]:
+) -> Remaining:
     """Disarm the NOSPACE alarms whose cause has ended; the `short` members have full disks.
 
     A member that is down or aside must not stop the others; it raises its alarm again if it has to.
     `alarmed_at_start` had an alarm when the command began; the leader may have cleared it since.
-    Returns the members whose alarm stays because it is unknown whether they have space, and whether
-    any alarm stays.
+    The alarm with the pseudo-ID `DISKS` stays until a majority of the voters has disk space.
     """
     serving = [one for one in _voters(facts) if not is_aside(one)]
     if not serving:
-        return [], True
+        return Remaining([], refuses_writes=True)
     known, endpoint = {one.member_id: one for one in facts.members}, serving[-1].endpoint
     answer = await _alarm(session, endpoint, _Alarm(action=_Alarm.GET))
     alarmed = [alarm.memberID for alarm in answer.alarms if alarm.alarm == etcdserverpb.NOSPACE]
@@ -312,7 +323,7 @@ async def _disarm(
     if report.disarmed:
         again = "" if is_refused else ": writes are accepted again"
         report.say(f"disarmed NOSPACE of {', '.join(report.disarmed)}{again}")
-    return unseen, is_refused
+    return Remaining(unseen, is_refused)
 
 
 async def _alarm(

@@ -1,4 +1,8 @@
-"""Findings about members that respond and know a leader, and yet complete no write."""
+"""Findings about members that respond and know a leader, and yet complete no write.
+
+`Finding.about` takes its sentence in three parts, with the member's name in the middle, so that the
+same finding about several members can be merged.
+"""
 
 from collections.abc import Iterator
 
@@ -34,10 +38,14 @@ def hung_disks(facts: ClusterFacts) -> Iterator[Finding]:
 
 
 def timeouts(facts: ClusterFacts) -> Iterator[Finding]:
-    """What shows of a hung disk at etcd, or of a network that loses only some messages."""
+    """Members at which a write times out, although they report no hung disk.
+
+    Either the member runs etcd, which cannot report that, or the network loses only some messages.
+    """
     late = [one for one in facts.members if _has_timed_out(one) and not one.has_hung_disk]
     if any(one.has_committed for one in facts.members):
-        for one in (one for one in late if not one.cannot_save_its_keys):  # see `histories.py`
+        # A member that cannot save its keys has a finding of its own, in `histories.py`.
+        for one in (one for one in late if not one.cannot_save_its_keys):
             yield Finding.about(
                 Severity.WARNING,
                 ("", name_of(one), " does not serve"),

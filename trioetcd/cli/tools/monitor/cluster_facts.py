@@ -16,6 +16,7 @@ Each error is a text for people, and is empty if there is none.  To act on an er
 
 from dataclasses import dataclass, field, replace
 from enum import Enum, auto
+from typing import NamedTuple
 
 from trioetcd.cli.ctl.endpoints import reports_other_keys
 from trioetcd.cli.ctl.prometheus import BUILD_INFO, GO, Samples
@@ -33,6 +34,14 @@ class Program(Enum):
     ETCD = auto()
     TRIOETCD = auto()
     UNKNOWN = auto()
+
+
+class KeysHash(NamedTuple):
+    """A member's hash of its keys.  Two hashes can be compared only if both revisions are equal."""
+
+    value: int
+    revision: int
+    compact_revision: int
 
 
 def _sender(header: etcdserverpb.ResponseHeader) -> tuple[int, int]:
@@ -62,8 +71,7 @@ class MemberFacts:
     has_committed: bool = False  # the request has succeeded
     commit_error: str = ""  # why it has failed; empty if it was not sent
     alarms: list[tuple[int, str]] = field(default_factory=list)  # member ID and kind, as "NOSPACE"
-    # Hash of keys, its revision, the compaction's revision.
-    hash: tuple[int, int, int] | None = None
+    hash: KeysHash | None = None
     hash_error: str = ""  # why the hash is missing, if it was asked for
     clock: float | None = None  # the member's Unix time, rounded, minus Trio's time
     certificate: bytes | None = None  # DER
@@ -145,7 +153,8 @@ class ClusterFacts:
     cluster_id: int = 0  # of that list; 0: unknown
     alarms: list[tuple[int, str]] = field(default_factory=list)
     auth_enabled: bool | None = None  # None: unknown
-    silent: dict[str, str] = field(default_factory=dict)  # URLs that do not answer, and why
+    # For each URL that was tried, why it cannot be reached; the text is empty if it can.
+    silent: dict[str, str] = field(default_factory=dict)
     # What fills the database.  `doctor/contents.py` adds these three if space is short.
     history_share: float | None = None  # the part that old revisions take; None: unknown
     largest_prefixes: list[str] = field(default_factory=list)

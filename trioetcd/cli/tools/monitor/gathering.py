@@ -26,6 +26,7 @@ from trioetcd.cli.tools.monitor.client_stats import clients_of
 from trioetcd.cli.tools.monitor.cluster_facts import (
     HUNG_DISK_SECONDS,
     ClusterFacts,
+    KeysHash,
     MemberFacts,
     of_other_histories,
 )
@@ -130,7 +131,10 @@ async def look_again(session: Session, facts: ClusterFacts, seconds: float) -> N
 
 
 def _add_silent_outsiders(session: Session, facts: ClusterFacts) -> None:
-    """While a member is down, joining or yet to start, a silent endpoint may be a URL of it."""
+    """Record the silent endpoints of the flags as belonging to no member, if that is certain.
+
+    While a member is down, joining or yet to start, a silent endpoint may be a URL of that member.
+    """
     replicas = (one.member_id for one in facts.replicas)
     is_joining = facts.unstarted or any(
         map(facts.is_running, filter(facts.is_sent_snapshot, replicas))
@@ -154,12 +158,16 @@ def _add_lags(facts: ClusterFacts) -> None:
 
 
 async def _ask_member(session: Session, facts: ClusterFacts, listed: MemberFacts) -> MemberFacts:
-    """Ask a member at its endpoint or, if that leads to other members too, at a spare one."""
+    """Ask a member at its endpoint or, if that leads to other members too, at a spare one.
+
+    At a shared endpoint, an error may be another member's.  So if no spare endpoint helps, the
+    member keeps only its own responses, and OTHER_MEMBER stands for those that are missing.
+    """
     one = replace(listed)
-    await _ask(session, one, facts)
+    await _ask_endpoint(session, one, facts)
     has_failed = one.member_id and (one.error or one.has_commit_timeout)
     if has_failed and not await remembered_unreachable_reason(session, one.endpoint, facts):
-        await check_endpoint(session, one)
+        await check_endpoint(session, one)  # an error names no sender; this may set `is_shared`
     if not one.is_shared:
         return one
     if listed.spare_endpoints:
@@ -174,7 +182,7 @@ async def _ask_member(session: Session, facts: ClusterFacts, listed: MemberFacts
     return one
 
 
-async def _ask(session: Session, one: MemberFacts, facts: ClusterFacts) -> None:
+async def _ask_endpoint(session: Session, one: MemberFacts, facts: ClusterFacts) -> None:
     """Fill in a member's facts from its endpoint.  Without a status, its metrics may say why."""
     status = await status_or_reason(session, facts, one.endpoint)
     if isinstance(status, str):
@@ -222,6 +230,7 @@ async def _ask_metrics(session: Session, one: MemberFacts) -> None:
     if senders and one.member_id and f"{one.member_id:x}" not in senders:
         one.is_shared, one.metrics_error = True, OTHER_MEMBER
         return
+    # At a shared endpoint, the HTTP response is this member's only if its own body says so.
     if not one.is_shared or (senders and found.status == 200):
         one.clock = found.clock
         if found.certificates:
@@ -286,10 +295,15 @@ async def add_hashes(session: Session, facts: ClusterFacts) -> None:
     if revisions:
         needed = [one for one in asked if one.status and (is_needed or one.metrics is None)]
         await ask_all(needed, partial(_ask_hash, session, min(revisions)))
-    # For its compact revision, a member that hashes compactions gives the hash from before.
+    # For its compact revision, a member that hashes compactions gives the hash from before the
+    # compaction, with the previous compact revision.  Such members are asked for their latest hash.
     hashes = {one: one.hash for one in asked if one.hash}
-    compacted = {compact for _, _, compact in hashes.values()}
-    again = [one for one, (_, at, compact) in hashes.items() if compact < at and at in compacted]
+    compacted = {found.compact_revision for found in hashes.values()}
+    again = [
+        one
+        for one, found in hashes.items()
+        if found.compact_revision < found.revision and found.revision in compacted
+    ]
     await ask_all(again, partial(_ask_hash, session, 0))
 
 
@@ -305,10 +319,8 @@ async def _ask_hash(session: Session, revision: int, one: MemberFacts) -> None:
         one.hash_error = reason_of(error)
 
 
-async def _hash_at(
-    session: Session, one: MemberFacts, revision: int, seconds: float
-) -> tuple[int, int, int]:
-    """See `MemberFacts.hash`.  Raises EtcdError or CommandFailed."""
+async def _hash_at(session: Session, one: MemberFacts, revision: int, seconds: float) -> KeysHash:
+    """Revision 0 is the latest.  Raises EtcdError or CommandFailed."""
     answer = await long_call_at(
         session,
         f"hashing at {one.endpoint}",
@@ -321,4 +333,4 @@ async def _hash_at(
     if not is_own_response(one, answer.header):
         raise CommandFailed(OTHER_MEMBER)
     at = revision or answer.hash_revision or answer.header.revision
-    return answer.hash, at, answer.compact_revision
+    return KeysHash(answer.hash, at, answer.compact_revision)

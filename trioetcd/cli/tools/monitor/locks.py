@@ -24,7 +24,7 @@ from trioetcd.client.errors import shown
 from trioetcd.client.recipes.line import LOCK, Role, holding, role_in_line, role_of
 from trioetcd.wire.errors import EtcdError
 
-LANES = 8
+PARALLEL_CALLS = 8
 HOLDERS_SECONDS = 1.0  # for a member to name the holders; one that is down must not delay the list
 LEASES_PER_REQUEST = 200
 
@@ -54,7 +54,7 @@ async def read_leases(
             found[lease_id] = left
 
     with Progress(session.console) as progress:
-        await run_parallel(LANES, ids, ask)
+        await run_parallel(PARALLEL_CALLS, ids, ask)
     return found
 
 
@@ -74,7 +74,7 @@ async def read_locks(
         with session.limit():
             found[name] = await client.get_prefix(name + b"/", limit=limit, order_by="create")
 
-    await run_parallel(LANES, names, ask)
+    await run_parallel(PARALLEL_CALLS, names, ask)
     return {name: found[name] for name in sorted(found) if found[name].items}
 
 
@@ -99,7 +99,7 @@ async def read_holders(session: Session, locks: Iterable[Listing]) -> dict[int, 
 
     if ids:
         urls = [url for one in await members(session, agreed=False) for url in one.clientURLs]
-        await run_parallel(LANES, dict.fromkeys([*session.endpoints, *urls]), ask)
+        await run_parallel(PARALLEL_CALLS, dict.fromkeys([*session.endpoints, *urls]), ask)
     return found
 
 

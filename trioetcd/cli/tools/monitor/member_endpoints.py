@@ -33,13 +33,18 @@ type Statuses = dict[str, etcdserverpb.StatusResponse]  # by endpoint, the first
 
 
 async def locate_members(session: Session, facts: ClusterFacts) -> list[MemberFacts]:
-    """The members as one of them lists them; without a list, the endpoints of the flags."""
+    """The members as one of them lists them; without a list, the endpoints of the flags.
+
+    It returns the voters and learners that have a client URL, followed by the endpoints of the
+    flags that have another history.  Replicas, unstarted members, proxies and endpoints of no
+    member go into `facts`.  If several endpoints respond, the most current one gives the list.
+    """
     try:
         answer = await member_list(session)
     except (EtcdError, CommandFailed) as error:
         facts.list_error = reason_of(error)
         return [MemberFacts(endpoint) for endpoint in session.endpoints]
-    statuses, apart = await _named(session, facts)
+    statuses, of_other_history = await _statuses_of_flags(session, facts)
     facts.proxies = await _proxies(session, statuses, answer)
     statuses = {
         endpoint: one for endpoint, one in statuses.items() if endpoint not in facts.proxies
@@ -51,12 +56,12 @@ async def locate_members(session: Session, facts: ClusterFacts) -> list[MemberFa
         facts.list_error = HIDDEN_BY_PROXY
         return [MemberFacts(endpoint) for endpoint in session.endpoints]
     listed, facts.cluster_id = list(answer.members), answer.header.cluster_id
-    named = {status.header.member_id: endpoint for endpoint, status in reversed(statuses.items())}
-    unlisted = named.keys() - {one.ID for one in listed}
-    facts.outsiders = dict.fromkeys(sorted(named[one] for one in unlisted), True)
+    fastest = {one.header.member_id: endpoint for endpoint, one in reversed(statuses.items())}
+    unlisted = fastest.keys() - {one.ID for one in listed}
+    facts.outsiders = dict.fromkeys(sorted(fastest[one] for one in unlisted), True)
     places = []
     located = await ask_all(
-        range(len(listed)), lambda at: _place_of(session, facts, listed[at], answer, statuses)
+        range(len(listed)), lambda at: _locate(session, facts, listed[at], answer, statuses)
     )
     for member, place in zip(listed, located.values(), strict=True):
         if Member.from_message(member).is_replica:
@@ -67,10 +72,12 @@ async def locate_members(session: Session, facts: ClusterFacts) -> list[MemberFa
         else:
             facts.unstarted.append(member)
     urls = {session.access.url(place.endpoint) for place in places}
-    return places + [MemberFacts(one) for one in apart if session.access.url(one) not in urls]
+    return places + [
+        MemberFacts(one) for one in of_other_history if session.access.url(one) not in urls
+    ]
 
 
-async def _place_of(
+async def _locate(
     session: Session,
     facts: ClusterFacts,
     member: etcdserverpb.Member,
@@ -82,17 +89,17 @@ async def _place_of(
     The endpoints of the flags come first, because an advertised URL such as localhost:2379 may be
     out of reach, or lead to another cluster with the same IDs.
     """
-    own = own_urls(member, listed)
+    own = own_urls(member, listed)  # those that no other member advertises
 
     def rank(endpoint: str) -> tuple[bool, bool]:
         is_foreign = statuses[endpoint].header.cluster_id != listed.header.cluster_id
         return is_foreign, session.access.url(endpoint) not in own
 
-    named = sorted((at for at in statuses if statuses[at].header.member_id == member.ID), key=rank)
+    given = sorted((at for at in statuses if statuses[at].header.member_id == member.ID), key=rank)
     urls = [*own, *(url for url in member.clientURLs if url not in own)]
-    if len(urls) > 1 and not named:
+    if len(urls) > 1 and not given:
         urls = [await _best_url(session, facts, urls, own, (listed.header.cluster_id, member.ID))]
-    endpoint, *spares = [*named, *urls] or [""]
+    endpoint, *spares = [*given, *urls] or [""]
     return MemberFacts(
         endpoint,
         member.ID,
@@ -100,8 +107,8 @@ async def _place_of(
         member.isLearner,
         tuple(member.peerURLs),
         has_own_url=bool(endpoint) and session.access.url(endpoint) in own,
-        spare_endpoints=tuple(spare for spare in spares if spare in own or spare in named),
-        status=statuses[endpoint] if named else None,
+        spare_endpoints=tuple(spare for spare in spares if spare in own or spare in given),
+        status=statuses[endpoint] if given else None,
     )
 
 
@@ -119,6 +126,7 @@ async def _best_url(
         return (answer.header.cluster_id, answer.header.member_id) == ids
 
     def is_decided(answers: Mapping[str, etcdserverpb.StatusResponse | str]) -> bool:
+        """Whether the member has responded at a URL, and all earlier URLs are ruled out."""
         candidates = (url for url in urls if url not in answers or is_member(answers[url]))
         return next(candidates, "") in answers
 
@@ -167,7 +175,7 @@ def _most_current(statuses: Statuses) -> str:
     return max(sorted(statuses), key=rank)
 
 
-async def _named(session: Session, facts: ClusterFacts) -> tuple[Statuses, list[str]]:
+async def _statuses_of_flags(session: Session, facts: ClusterFacts) -> tuple[Statuses, list[str]]:
     """The status at each endpoint of the flags, whatever URLs its member advertises.
 
     Also returns the endpoints of another history, whose URLs the members may never have known.
@@ -202,6 +210,7 @@ async def remembered_unreachable_reason(
 
 
 def is_same_member(spare: MemberFacts, place: MemberFacts) -> bool:
+    """Whether the facts from a spare endpoint are those of the member that was located."""
     if spare.status is None or place.status is None:
         return spare.metrics is not None  # they have its ID
     return place.has_sent(spare.status.header)
