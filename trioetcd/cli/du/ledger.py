@@ -23,6 +23,7 @@ if TYPE_CHECKING:
 
 SLICE_KEYS = 2000  # tallied between two yields: a few milliseconds
 
+# For each key: the number and the bytes of its rows, and the bytes of the last row if it is a put.
 # With max(), SQLite takes the other plain columns from the row that has the maximum.
 _BY_KEY = "SELECT key, count(*), sum(size), size * is_put, max(rowid) FROM rows GROUP BY key"
 

@@ -67,7 +67,7 @@ async def history(invocation: Invocation) -> None:
             if first <= version.revision <= (last or math.inf):
                 known = archived.completed_by(from_members.get(version.revision, archived))
                 by_revision[version.revision] = version, known
-    changes = [by_revision[revision] for revision in sorted(by_revision)][-limit:]
+    changes = [by_revision[revision] for revision in sorted(by_revision)][-limit:]  # 0: all
     session.show(
         own_answer(
             _changes_text(changes),

@@ -117,7 +117,11 @@ async def _read_prefix(session: Session, desired: Desired, present: Present) -> 
 
 
 async def _read_outer_claims(session: Session, prefix: bytes, present: Present) -> None:
-    """Read the claims of queues whose namespace ends at a slash before the end of the prefix."""
+    """Read the claims of queues whose namespace ends at a slash before the end of the prefix.
+
+    A claim's key is the item's key with CLAIMS inserted after the namespace.  So the claims of the
+    items under `app/jobs/` may be under `__claims/app/jobs/` or `app/__claims/jobs/`.
+    """
     for at in (0, *(at + 1 for at, byte in enumerate(prefix[:-1]) if byte == ord("/"))):
         claims = prefix_range(prefix[:at] + CLAIMS + prefix[at:])
         with suppress(PermissionDenied):  # the user has no part in such a queue
@@ -147,6 +151,7 @@ async def tried_transaction(session: Session, plan: Plan) -> etcdserverpb.TxnReq
     if not plan.keys:
         return None
     request = _transaction(plan)
+    # First with all guards, and then with those of the changed keys only, which come first.
     for guards in sorted({len(request.compare), len(plan.keys)}, reverse=True):
         del request.compare[guards:]
         try:

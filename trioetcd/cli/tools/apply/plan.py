@@ -8,6 +8,10 @@ applications working at each moment:
 3. Roles and users are added, and gain permissions and roles.
 4. Roles and users lose permissions and roles, and the other quotas are set.
 
+--prune *spares* the keys of leases, queues and schedules.  A *lookalike* is a key that may be a
+queue's item, but only by the form of its last part.  It is pruned only with --prune-lookalikes, and
+never once a worker has claimed it, which proves that it is an item.
+
 A plan depends only on the file and the cluster, so a run that was interrupted can be repeated.
 """
 
@@ -114,6 +118,7 @@ class Plan:
     notes: list[str] = field(default_factory=list)  # about what is left as it is
     lookalikes: list[bytes] = field(default_factory=list)  # not pruned, though they may be stale
     lookalike_count: int = 0  # with those that are too many to list
+    # The steps of the phases 1, 3 and 4.
     before_keys: list[Step] = field(default_factory=list)
     granting: list[Step] = field(default_factory=list)
     revoking: list[Step] = field(default_factory=list)
@@ -167,7 +172,8 @@ def is_lookalike(kv: KeyValue) -> bool:
 def _plan_keys(plan: Plan, desired: Desired, present: Present) -> None:
     plan.lookalikes = [key for key in present.lookalikes if key not in present.claimed]
     plan.lookalike_count = len(plan.lookalikes) + present.more_lookalikes
-    spared = present.spared + len(present.lookalikes) - len(plan.lookalikes)
+    claimed_lookalikes = len(present.lookalikes) - len(plan.lookalikes)
+    spared = present.spared + claimed_lookalikes
     for key in sorted({*desired.keys, *present.keys}):
         old, new = present.keys.get(key), desired.keys.get(key)
         if new is None:
@@ -190,6 +196,10 @@ def _plan_keys(plan: Plan, desired: Desired, present: Present) -> None:
 
 
 def _plan_role(plan: Plan, name: str, new: Role, permissions: Sequence[Permission] | None) -> None:
+    """Widen each permission to `both`, the old and the new access, and later narrow it to the new.
+
+    `permissions` are the role's present ones, or None if it does not exist.
+    """
     granted = defaultdict[Span, list[Access]](list)  # etcd can have several on the same keys
     for one in permissions or ():
         granted[one.key, one.range_end].append(one.access)
@@ -204,7 +214,8 @@ def _plan_role(plan: Plan, name: str, new: Role, permissions: Sequence[Permissio
         if both != before:
             plan.granting.append(SetPermission(name, span, both))
         if both != after:
-            # A grant replaces only the first permission that begins with its key.
+            # A grant replaces only the first permission that begins with its key.  If there may be
+            # several, the wider access has to be revoked first.
             if after and (starts[span[0]] > 1 or len(granted[span]) > 1):
                 plan.revoking.append(SetPermission(name, span, None))
             plan.revoking.append(SetPermission(name, span, after))
@@ -238,6 +249,7 @@ def _plan_user(plan: Plan, name: str, roles: Set[str], held: Sequence[str] | Non
 
 
 def _plan_quota(plan: Plan, prefix: bytes, new: Limits, old: Limits) -> None:
+    """Raise the quota to the higher of the old and the new limits, and later lower it."""
     both = Limits(*(_higher(*pair) for pair in zip(old, new, strict=True)))
     if both != old:
         plan.before_keys.append(SetQuota(prefix, both))

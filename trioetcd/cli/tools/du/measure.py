@@ -64,14 +64,15 @@ async def measure(
     start, _ = prefix_range(tally.prefix)
     with session.limit():  # reports a dead cluster or a wrong login in the usual words
         await meter.client.range(start, b"", keys_only=True, serializable=True)
-    doubts: dict[str, str] = {}  # about the endpoints that accept connections
+    # For each endpoint that accepts connections, why it may be outdated; empty if it is up to date.
+    doubts: dict[str, str] = {}
     for endpoint in session.endpoints:
         with suppress(EtcdError):
             doubts[endpoint] = await meter.doubt_about(endpoint)
         if doubts.get(endpoint) == "" and (found := await meter.from_index(endpoint)):
             return found
     doubts = doubts or {session.endpoints[0]: "it cannot be reached"}
-    endpoint = min(doubts, key=lambda one: bool(doubts[one]))
+    endpoint = min(doubts, key=lambda one: bool(doubts[one]))  # the first without a doubt, if any
     if not doubts[endpoint]:
         return await meter.from_api(endpoint, is_current=True)
     found = await meter.from_index(endpoint) or await meter.from_api(endpoint, is_current=False)
@@ -97,6 +98,12 @@ class _Downloaded:
 
 @dataclass
 class _Meter:
+    """The ways to measure: `from_index` is the first, and `from_api` has the other two.
+
+    A way may fail halfway, so the tally is cleared before the next one.  A snapshot's progress
+    counts each byte twice: for its download, and for reading it.
+    """
+
     session: Session
     client: Client
     tally: Tally
@@ -128,12 +135,17 @@ class _Meter:
         return None
 
     async def _from_pages(self, pages: UserPages) -> Measurement | None:
-        """See `server/api/pages/key_pages.py` for the format."""
+        """Read `/debug/usage`, whose pages have a line of JSON, and then a line for each key.
+
+        In the JSON, `left` counts the keys from the page's first one on.  `next` has the key and
+        the revision at which the next page begins, or is null.
+        """
         start, end = prefix_range(self.tally.prefix)
         place, total = [start.hex(), 0], 0
         last: list[KeyUsage] = []  # the next page may have further rows of this key
         while place:
-            target = f"/debug/usage?key={place[0]}&first={place[1]}&end={end.hex()}"
+            key, revision = place
+            target = f"/debug/usage?key={key}&first={revision}&end={end.hex()}"
             page = await pages.fetch(target, 0 if self.session.has_own_limit else PAGE_SECONDS)
             if page.status != HTTPStatus.OK:
                 return None
@@ -149,6 +161,7 @@ class _Meter:
         return Measurement(self.tally, DatabaseFile(about["size"], about["in_use"]))
 
     async def from_api(self, endpoint: str, *, is_current: bool) -> Measurement:
+        """Try a snapshot, then a watch, and at last only list the keys, without their history."""
         self.tally.clear()
         start, end = prefix_range(self.tally.prefix)
         with suppress(Compacted), self.session.limit():  # checks the permission, and reads no key
@@ -237,7 +250,8 @@ class _Meter:
         """The keys in pages, with a pause as long as each read; revision 0: each page's latest.
 
         etcd counts all keys of a range whatever the limit, and writes wait for that.  So a read
-        covers only the keys that share their first `width` bytes with the previous page.
+        covers only the keys that share their first `width` bytes with the previous page.  When
+        those are exhausted, the next read begins behind them, with a shorter `width`.
         """
         prefix = self.tally.prefix
         at, end = prefix_range(prefix)

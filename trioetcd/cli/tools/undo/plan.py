@@ -71,7 +71,7 @@ class Change:
     key: bytes
     action: Action
     guard: int  # the key's mod_revision when the plan was made; 0: it did not exist
-    grows: bool = False
+    grows: bool = False  # whether the key needs more space afterwards
     lease_id: int = 0
     offset: int = 0  # of the value in the plan's file
     size: int = 0
@@ -91,7 +91,15 @@ type Seen = Callable[[Change, KeyValue | None, KeyValue | None], object]
 
 
 class Plan:
-    """The changes that take the selected keys back to `revision`.  It must be closed."""
+    """The changes that take the selected keys back to `revision`.  It must be closed.
+
+    `compare` finds the changes, and leaves out those that a lease forbids.  Then either `write` or
+    `try_out` goes through the others.  A key that is left out gets a result and a reason, and does
+    not stop the rest.
+
+    Clients may choose the id of a lease, so a live lease with the old id may be another lease.
+    Members of trioetcd report such ids, and a TTL that differs from the archive's reveals one too.
+    """
 
     def __init__(self, session: Session, selection: Selection, revision: int) -> None:
         self._session = session
@@ -100,9 +108,9 @@ class Plan:
         self.present = 0  # the revision with which it was compared
         self.changes: list[Change] = []  # in the order of their keys
         self._values = SpooledTemporaryFile(SPOOL_BYTES)  # noqa: SIM115 (see `close`)
-        self._is_live: dict[int, bool] = {0: True}  # by lease
-        self._reused: ReusedLeases | None = None
-        self._old_ttls: Mapping[int, int] = {}
+        self._is_live: dict[int, bool] = {0: True}  # by lease; a key without one has the id 0
+        self._reused: ReusedLeases | None = None  # None until a change needs its old lease
+        self._old_ttls: Mapping[int, int] = {}  # by lease, if the keys come from an archive
         self._refused = 0
 
     def close(self) -> None:
@@ -170,7 +178,7 @@ class Plan:
             change = Change(old.key, Action.CREATE, 0, grows=True)
         else:
             change = Change(
-                old.key, Action.UPDATE, now.mod_revision, len(old.value) > len(now.value)
+                old.key, Action.UPDATE, now.mod_revision, grows=len(old.value) > len(now.value)
             )
         change.lease_id = old.lease_id if old else 0
         await self._check_leases(change, now.lease_id if now else 0)
@@ -221,7 +229,7 @@ class Plan:
         Raises:
             CommandFailed: the cluster takes no more writes; the rest stays planned.
         """
-        if self._reused is not None:  # the question may have taken long
+        if self._reused is not None:  # ask again, since the user may have taken long to confirm
             reused = await reused_leases(self._session, self.revision)
             for change in self.having(Result.PLANNED):
                 _check_reuse(change, reused)

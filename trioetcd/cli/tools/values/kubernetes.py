@@ -3,7 +3,11 @@
 `kubernetes_schema.bin`, made by scripts/generate/kubernetes_schema.py, lists the fields of each
 message by number: name, type, and when they appear in JSON: "always"; "filled", unless zero or
 empty; "inline", replaced by the fields inside.  Fields and kinds that are missing there are shown
-by their numbers.
+by their numbers.  A type is a scalar's or a message's name, after "all " for a repeated field, and
+after "map " for the values of a map.
+
+A protobuf object is MAGIC and an envelope.  The envelope's field 1 has the API version and the
+kind, and its field 2 has the object.
 Source: apimachinery pkg/runtime/serializer/protobuf/protobuf.go (k8s.io/api and its companions are
 under the Apache License 2.0).
 """
@@ -28,6 +32,7 @@ MAGIC = b"k8s\0"
 _META = ".k8s.io.apimachinery.pkg.apis.meta.v1"
 _OBJECT = {"1": ["metadata", f"{_META}.ObjectMeta", "always"]}  # fields that all kinds have
 _EPOCH = datetime(1970, 1, 1, tzinfo=UTC)
+_VARINT, _LENGTH_DELIMITED = 0, 2  # protobuf wire types
 _SIZES = {1: 8, 5: 4}  # bytes of fixed-size values, by protobuf wire type
 _BROKEN = (LookupError, ValueError, TypeError, AttributeError, RecursionError)
 type Fields = Mapping[str, list[str]]
@@ -81,8 +86,8 @@ def decoded(value: bytes) -> dict[str, Any]:
 
 def _type(envelope: dict[int, list[Any]]) -> tuple[str, str]:
     """API version and kind, from the envelope around an object."""
-    found = _raw(envelope.get(1, [b""])[0])
-    return found.get(1, [b""])[0].decode(), found.get(2, [b""])[0].decode()
+    found = _raw(_first(envelope, 1, b""))
+    return _first(found, 1, b"").decode(), _first(found, 2, b"").decode()
 
 
 def _package(version: str) -> str:
@@ -123,15 +128,21 @@ def _raw(data: bytes) -> dict[int, list[Any]]:
     return found
 
 
+def _first(raw: dict[int, list[Any]], number: int, default: Any) -> Any:
+    return raw[number][0] if number in raw else default
+
+
 def _fields(data: bytes) -> Iterator[tuple[int, Any]]:
     at = 0
     while at < len(data):
         tag, at = decode(data, at)
         value: int | bytes
-        if tag & 7 == 0:
+        if (wire_type := tag & 7) == _VARINT:
             value, at = decode(data, at)
         else:
-            size, at = decode(data, at) if tag & 7 == 2 else (_SIZES[tag & 7], at)
+            size, at = (
+                decode(data, at) if wire_type == _LENGTH_DELIMITED else (_SIZES[wire_type], at)
+            )
             value, at = data[at : at + size], at + size
         if at > len(data):
             raise ValueError("the data is truncated inside a field")
@@ -145,8 +156,8 @@ def _message(data: bytes, fields: Fields) -> dict[str, Any]:
         name, kind, manner = fields.get(str(number), (f"field {number}", "unknown", "always"))
         if kind.startswith("map "):
             entry = _raw(value)
-            key = entry.get(1, [b""])[0].decode()
-            found.setdefault(name, {})[key] = _value(entry.get(2, [b""])[0], kind[4:])
+            key = _first(entry, 1, b"").decode()
+            found.setdefault(name, {})[key] = _value(_first(entry, 2, b""), kind[4:])
         elif kind.startswith("all "):
             found.setdefault(name, []).append(_value(value, kind[4:]))
         else:
@@ -185,30 +196,31 @@ def _value(value: Any, kind: str) -> Any:
 
 
 def _time(raw: dict[int, list[Any]]) -> str | None:
-    seconds = _value(raw.get(1, [0])[0], "int")
+    seconds = _value(_first(raw, 1, 0), "int")
     if not raw or seconds < 0:
         return None  # Go's zero time
     text = (_EPOCH + timedelta(seconds=seconds)).strftime("%Y-%m-%dT%H:%M:%S")
-    nanos = raw.get(2, [0])[0]
+    nanos = _first(raw, 2, 0)
     return f"{text}.{nanos // 1000:06}Z" if nanos else f"{text}Z"
 
 
 def _text(raw: dict[int, list[Any]]) -> str:
-    return str(raw.get(1, [b""])[0].decode())
+    return str(_first(raw, 1, b"").decode())
 
 
 def _int_or_string(raw: dict[int, list[Any]]) -> int | str:
-    if raw.get(1, [0])[0]:
-        return str(raw.get(3, [b""])[0].decode())
-    return int(_value(raw.get(2, [0])[0], "int"))
+    """Field 1 says whether it is the string in field 3, or the number in field 2."""
+    if _first(raw, 1, 0):
+        return str(_first(raw, 3, b"").decode())
+    return int(_value(_first(raw, 2, 0), "int"))
 
 
 def _json(raw: dict[int, list[Any]]) -> Any:
-    return json.loads(raw.get(1, [b"null"])[0] or b"null")
+    return json.loads(_first(raw, 1, b"null") or b"null")
 
 
 def _duration(raw: dict[int, list[Any]]) -> str:
-    return show_duration(_value(raw.get(1, [0])[0], "int") / 1e9)
+    return show_duration(_value(_first(raw, 1, 0), "int") / 1e9)
 
 
 def _items(raw: dict[int, list[Any]]) -> list[str]:

@@ -147,6 +147,7 @@ def _common(one: list[str], other: list[str]) -> int:
 
 
 def _lines(before: list[str], after: list[str], start: int, end: int) -> Iterator[Line]:
+    """The texts share their first `start` and their last `end` lines, which need no search."""
     left, right = max(start - CONTEXT, 0), max(end - CONTEXT, 0)
     old, new = before[left : len(before) - right], after[left : len(after) - right]
     for group in LineMatcher(old, new).get_grouped_opcodes(CONTEXT):
