@@ -2,6 +2,7 @@
 
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field
+from enum import IntEnum, auto
 from importlib import import_module
 
 from trioetcd.cli import ETCD_NAMES, hints
@@ -72,7 +73,16 @@ class Entry:
     word: str
     module: str  # relative to the catalog's package; `module:LIST` if the list is not `COMMANDS`
     since: Release  # that introduces the word: an abbreviation belongs to the oldest command
-    is_short: bool = False  # all these commands end within moments; see `lazy_imports.py`
+    is_short: bool = False  # all these commands end within moments, so they may import lazily
+
+
+class _Match(IntEnum):
+    """How much of a command line one reading of it explains."""
+
+    NOTHING = auto()
+    GROUP = auto()
+    COMMAND = auto()  # but its flags are wrong
+    COMMAND_AND_FLAGS = auto()
 
 
 class Catalog[Run]:
@@ -139,17 +149,14 @@ class Catalog[Run]:
         reader = CommandWords(flags, unknown_take_values=True)
         if reader.find(arguments)[:1] == ["help"]:
             arguments = ["--help", *reader.remove(arguments, ["help"])]
-        readings = [
-            self._read(arguments, CommandWords(flags, unknown_take_values))
-            for unknown_take_values in (True, False)
-        ]
-        return max(readings, key=lambda reading: reading[0])[1]
+        with_values, first = self._read(arguments, CommandWords(flags, unknown_take_values=True))
+        as_switches, second = self._read(arguments, CommandWords(flags, unknown_take_values=False))
+        return first if with_values >= as_switches else second
 
-    def _read(self, arguments: Sequence[str], reader: CommandWords) -> tuple[int, Resolution[Run]]:
-        """One reading of a command line, and its rank.
-
-        3: a command and its flags; 2: a command with wrong flags; 1: a group; 0: nothing.
-        """
+    def _read(
+        self, arguments: Sequence[str], reader: CommandWords
+    ) -> tuple[_Match, Resolution[Run]]:
+        """One reading of a command line.  The group and the command add their flags to `reader`."""
         group, _ = self.find(reader.find(arguments)[:1])
         reader = reader.knowing(group.inherited if group else {})
         words = reader.find(arguments)
@@ -161,11 +168,11 @@ class Catalog[Run]:
                 try:
                     parse_flags(reader.flags, found.arguments)
                 except BadFlags:
-                    return 2, found
-                return 3, found
+                    return _Match.COMMAND, found
+                return _Match.COMMAND_AND_FLAGS, found
         if within:
-            return 1, Resolution(command, within, reader.remove(arguments, words[:1]))
-        return 0, Resolution(None, [], list(arguments))
+            return _Match.GROUP, Resolution(command, within, reader.remove(arguments, words[:1]))
+        return _Match.NOTHING, Resolution(None, [], list(arguments))
 
     def check_help(self, found: Resolution[Run], flags: Flags, program: str) -> None:
         """Validate a command line that names nothing to run: it has to be a request for help.
@@ -276,4 +283,4 @@ class CommandWords:
             flag = next((one for one in self.flags.values() if one.short == word[1]), None)
             if len(word) > 2:  # the value follows its letter: -wjson
                 return False
-        return self.unknown_take_values if flag is None else flag.type != ""
+        return self.unknown_take_values if flag is None else not flag.is_switch

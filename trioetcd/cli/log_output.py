@@ -265,7 +265,7 @@ class RotatingFile:
         self._path = path
         self._rotation = rotation
         self._now = now
-        self._beside = in_background
+        self._in_background = in_background
         self._report = report
         self._file = open(path, "ab")  # noqa: SIM115
         self._size = os.fstat(self._file.fileno()).st_size
@@ -300,7 +300,7 @@ class RotatingFile:
         full, self._file = self._file, open(self._path, "ab")  # noqa: SIM115
         self._size = 0
         full.close()
-        self._beside(lambda: self._tidy(rotated, now))
+        self._in_background(lambda: self._tidy(rotated, now))
 
     def _tidy(self, rotated: Path, now: datetime.datetime) -> None:
         with suppress(OSError):  # perhaps an earlier call has deleted it already

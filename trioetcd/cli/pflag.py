@@ -37,7 +37,7 @@ class HelpAsked(Exception):
 
 
 type Value = str | bool | int | float | tuple[str, ...]
-_NUMBERS = {"": parse_decimal, "int": parse_int, "uint": parse_uint}
+_NUMBERS = {"": parse_decimal, "int": parse_int, "uint": parse_uint}  # by a flag's kind
 _SYNTAX_HINTS = {  # by a flag's type
     "": "give true or false",
     "int": "give a whole number, without a unit",
@@ -60,7 +60,12 @@ class Flag:
     is_ttl: bool = False  # a whole number of seconds
 
     @property
+    def is_switch(self) -> bool:
+        return isinstance(self.default, bool)
+
+    @property
     def type(self) -> str:
+        """The type as the help shows it, which is empty for a switch."""
         match self.default:
             case bool():
                 return ""
@@ -224,7 +229,7 @@ def _short(flags: Flags, word: str, rest: list[str]) -> Named:
         if text[:1] == "=" and len(text) > 1:
             yield name, text[1:]
             return
-        if text and flags[name].type != "":
+        if text and not flags[name].is_switch:
             yield name, text
             return
         yield name, _next_word(flags[name], rest, f"'{letters[0]}' in -{letters}")
@@ -233,7 +238,7 @@ def _short(flags: Flags, word: str, rest: list[str]) -> Named:
 
 def _next_word(flag: Flag, rest: list[str], shown: str) -> str:
     """The value of a flag without `=`: the next word, or "true" for a switch."""
-    if flag.type == "":
+    if flag.is_switch:
         return "true"
     if not rest:
         raise BadFlags(f"flag needs an argument: {shown}")
@@ -242,7 +247,7 @@ def _next_word(flag: Flag, rest: list[str], shown: str) -> str:
 
 def detached_value(flags: Flags, words: Sequence[str]) -> str:
     """The hint for `--switch false` in a command line that has failed; empty if there is none."""
-    return value_hints.detached_value(words, [name for name in flags if not flags[name].type])
+    return value_hints.detached_value(words, [name for name in flags if flags[name].is_switch])
 
 
 def label(name: str, flag: Flag) -> str:

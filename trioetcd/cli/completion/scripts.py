@@ -125,12 +125,12 @@ def _takes_value(places: Sequence[Place]) -> list[str]:
     A spelling that is a switch for another command is left out.
     """
     found: set[str] = set()
-    others: set[str] = set()
+    switches: set[str] = set()
     for place in places:
         for name, flag in place.flags.items():
             written = {f"--{name}", f"-{flag.short}"} if flag.short else {f"--{name}"}
-            (found if flag.type else others).update(written)
-    return sorted(found - others)
+            (switches if flag.is_switch else found).update(written)
+    return sorted(found - switches)
 
 
 def _values() -> dict[str, Sequence[str]]:
@@ -180,7 +180,7 @@ def _fish(program: str, places: Sequence[Place]) -> dict[str, str]:
         for name, flag in sorted(place.flags.items()):
             short = f" -s {flag.short}" if flag.short else ""
             values = _VALUES.get(name)
-            takes = f" -x -a '{' '.join(values)}'" if values else " -r" if flag.type else ""
+            takes = f" -x -a '{' '.join(values)}'" if values else "" if flag.is_switch else " -r"
             lines.append(
                 f"complete -c {program} {where} -l {name}{short}{takes} -d {_quoted(flag.help)}"
             )

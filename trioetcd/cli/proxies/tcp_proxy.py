@@ -25,7 +25,7 @@ class Remote:
     address: Address
     priority: int = 0  # only the lowest priority that has an active member gets connections
     weight: int = 0  # its share of the connections of its priority
-    connections: int = 0  # made so far; they decide whose turn it is
+    connections: int = 0  # made so far; the member with the fewest for its weight is next
     inactive_until: float = -inf  # after a failure, other members are preferred until then
 
 
@@ -61,12 +61,14 @@ class Proxy:
         now = trio.current_time()
         ordered = sorted(
             self._remotes,
-            key=lambda one: (one.inactive_until > now, one.priority, _turn(one)),
+            key=lambda one: (one.inactive_until > now, one.priority, _load(one)),
         )
-        turn = _turn(ordered[0])
+        load = _load(ordered[0])
         for remote in self._remotes:
-            if remote.inactive_until > now:  # or it would get all connections when it returns
-                remote.connections = round(turn * max(remote.weight, 1))
+            # An inactive member is credited with the others' load.  Otherwise it would get all
+            # connections when it returns.
+            if remote.inactive_until > now:
+                remote.connections = round(load * max(remote.weight, 1))
         for remote in ordered:
             remote.connections += 1
             yield remote
@@ -92,7 +94,7 @@ class Proxy:
         return stream
 
 
-def _turn(remote: Remote) -> float:
+def _load(remote: Remote) -> float:
     return remote.connections / max(remote.weight, 1)
 
 

@@ -144,8 +144,12 @@ def run(config: ServerConfig, log: LineLog, is_new: bool) -> int:
 async def _main(
     config: ServerConfig, log: LineLog, is_new: bool, received: list[signal.Signals]
 ) -> None:
-    """Start the member, wait for a signal, and stop in reverse order."""
-    is_open, stop = trio.Event(), trio.Event()
+    """Start the member, wait for a signal, and stop in reverse order.
+
+    A member may stop in order to start again, so it runs in a loop.  The signal is appended to
+    `received`, for the caller to die of.
+    """
+    is_serving, stop = False, trio.Event()
     with trio.open_signal_receiver(*SIGNALS) as arriving:
         async with trio.open_nursery() as nursery:
 
@@ -157,7 +161,7 @@ async def _main(
                 log.info("closing etcd server", **_identity(config))
                 notify_systemd("STOPPING=1")
                 stop.set()
-                if not is_open.is_set():  # no client is served yet, so there is nothing to finish
+                if not is_serving:  # no client is served yet, so there is nothing to finish
                     nursery.cancel_scope.cancel()
 
             nursery.start_soon(stop_on_signal)
@@ -166,10 +170,10 @@ async def _main(
             try:
                 ready = partial(notify_systemd, "READY=1")
                 while not stop.is_set():
-                    is_open = trio.Event()
+                    is_serving = False
                     with may_start_again():
                         async with serve_node(config, log, is_new=is_new, ready=ready) as node:
-                            is_open.set()
+                            is_serving = True
                             nursery.start_soon(_preload_modules)
                             await stop.wait()
             except NodeStopped:
