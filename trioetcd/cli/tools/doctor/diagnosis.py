@@ -65,6 +65,9 @@ _THEN_DISARM = (
 _LOOPBACK = ("127.", "localhost", "[::1]", "/", "unix", "node:")
 
 
+type _Hashes = dict[MemberFacts, int]  # that can be compared with each other
+
+
 @dataclass(frozen=True)
 class Certificate:
     """A certificate's owner, its expiry, and the command that renews it."""
@@ -137,30 +140,14 @@ def _corrupt(facts: ClusterFacts) -> Iterator[Finding]:
         if kind != "NOSPACE"  # reported by `disk_space.full`
     )
     disarm = (_THEN_DISARM,) if alarms else ()
-    groups: dict[tuple[int, ...], list[tuple[MemberFacts, int]]] = {}
+    groups: dict[tuple[int, int], _Hashes] = {}  # by revision and compact revision
     for one in facts.members:
         if one.hash is not None:
             value, revision, compacted = one.hash
-            groups.setdefault((revision, compacted), []).append((one, value))
-    differing = {at: group for at, group in groups.items() if len({h for _, h in group}) > 1}
+            groups.setdefault((revision, compacted), {})[one] = value
+    differing = {at: group for at, group in groups.items() if len(set(group.values())) > 1}
     for (revision, _), group in differing.items():
-        shown = ", ".join(f"{name_of(one)}: {value:x}" for one, value in group)
-        votes = Counter(value for one, value in group if not one.is_learner)
-        right = next(
-            (value for value, count in votes.items() if count * 2 > facts.voter_count), None
-        )
-        if right is None or facts.list_error:  # without the list, the voters are unknown
-            what = f"members hold different data at revision {revision}, and no majority agrees"
-            choose = () if facts.list_error else (_CHOOSE,)
-            steps = _SAVE_EACH, *_KEEP_ALL_DATA, *choose, *disarm
-            yield Finding(Severity.CRITICAL, what, shown, steps)
-            continue
-        for one, value in group:
-            if value != right:
-                fix: tuple[str, ...] = (_VERIFY, _STOP_ALL, _STOP, *_replace_steps(one, facts))
-                if not all(other.origin for other, _ in group):
-                    fix = (_VERIFY, MAY_BE_OLDER, *_KEEP_ALL_DATA)
-                yield _differs(one, shown, (*fix, *disarm))
+        yield from _different_hashes(group, revision, facts, disarm)
     outvoted = [one for one in facts.members if one.is_outvoted]
     if not differing and (reported := list(_reported_differences(facts))):
         what = "the leader reports that members hold different data"
@@ -175,8 +162,7 @@ def _corrupt(facts: ClusterFacts) -> Iterator[Finding]:
             Severity.ADVICE,
             "the members' data could not be compared",
             "; ".join(
-                f"{', '.join(name_of(one) for one, _ in group)}: revision {revision}, compacted "
-                f"at {compacted}"
+                f"{', '.join(map(name_of, group))}: revision {revision}, compacted at {compacted}"
                 for (revision, compacted), group in groups.items()
             ),
             ("# try again; if this persists, keep the data of every member",),
@@ -186,6 +172,28 @@ def _corrupt(facts: ClusterFacts) -> Iterator[Finding]:
         why = "all members have the same hash" if agree else "no majority shows a corrupt member"
         what = f"a corruption alarm is active, but {why}"
         yield Finding(Severity.CRITICAL, what, alarms, (*_KEEP_ALL_DATA, *disarm))
+
+
+def _different_hashes(
+    hashes: _Hashes, revision: int, facts: ClusterFacts, disarm: tuple[str, ...]
+) -> Iterator[Finding]:
+    """Blame the minority, if a majority of all voters agrees.  `disarm` ends each remedy."""
+    shown = ", ".join(f"{name_of(one)}: {value:x}" for one, value in hashes.items())
+    votes = Counter(value for one, value in hashes.items() if not one.is_learner)
+    right = next((value for value, count in votes.items() if count * 2 > facts.voter_count), None)
+    if right is None or facts.list_error:  # without the list, the voters are unknown
+        what = f"members hold different data at revision {revision}, and no majority agrees"
+        choose = () if facts.list_error else (_CHOOSE,)
+        steps = _SAVE_EACH, *_KEEP_ALL_DATA, *choose, *disarm
+        yield Finding(Severity.CRITICAL, what, shown, steps)
+        return
+    for one, value in hashes.items():
+        if value != right:
+            fix: tuple[str, ...] = (_VERIFY, _STOP_ALL, _STOP, *_replace_steps(one, facts))
+            # Without origins, the minority may have another history, and the only copy of it.
+            if not all(other.origin for other in hashes):
+                fix = (_VERIFY, MAY_BE_OLDER, *_KEEP_ALL_DATA)
+            yield _differs(one, shown, (*fix, *disarm))
 
 
 def _differs(one: MemberFacts, evidence: str, fix: tuple[str, ...]) -> Finding:
@@ -219,7 +227,7 @@ def _behind(facts: ClusterFacts) -> Iterator[Finding]:
 
 
 def _timeouts(facts: ClusterFacts) -> Iterator[Finding]:
-    """Requests also time out at a member that is still catching up."""
+    """Requests also time out at a member that is catching up, which is then reported instead."""
     behind = {finding.member: finding for finding in _behind(facts)}
     return (behind.get(finding.member, finding) for finding in stuck_members.timeouts(facts))
 
