@@ -37,7 +37,9 @@ async def start_peer_ports(
     answers, log = peer_answers(parts, services), parts.log
     ports = ports_at(places, answers, tls, log)
     ports += await tunnel_ports(tls, parts.links.tunnel_listeners, answers, log)
-    exposed = open_urls((url for place in places for url in place.urls), tls and tls.settings)
+    exposed = open_urls(
+        (url for place in places for url in place.urls), tls.settings if tls else None
+    )
     transport.is_peer_port_open = bool(exposed) and not parts.settings.private_peer_network
     transport.start("peer-port", ports)
 

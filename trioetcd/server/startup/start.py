@@ -91,7 +91,7 @@ async def open_running_node(
         client_urls = tuple(url for place in places for url in place.urls)
         settings = _with_defaults(settings, client_urls)
         between, engine = given.peer_tls or peer_tls_of(settings, log), given.engine
-        check_peer_port(settings, between.server and between.server.settings)
+        check_peer_port(settings, between.server.settings if between.server else None)
         databases = real_databases(settings, log) if engine is None else Databases(lambda _: engine)
         async with (
             real_seams(settings, network, between.client, given) as seams,
