@@ -91,7 +91,7 @@ class Port:
         self._protocols = protocols
         self._log = log
         self.tls = tls
-        self._revocations = tls and tls.revocation_watch()
+        self._revocations = tls.revocation_watch() if tls else None
         self._slots = trio.Semaphore(
             descriptors_for_connections() if max_connections is None else max_connections
         )
