@@ -312,7 +312,7 @@ def test_at_its_deadline_a_consumer_still_prefers_its_own_share():
 
 def test_a_worker_that_sees_the_line_advance_renews_it():
     run = Run(GET, 0, RIVALS_TICKET).until("WAITING")
-    run.memory.line.checked = 0, START
+    run.memory.line.checked_at = START
     run.write(op.put(ITEM % 1, b""), op.put(ITEM % 2, b""))
     assert run.expect("LOOKING RENEWING").action == actions.RenewLine(RIVAL)
     run.expect("REMOVING")

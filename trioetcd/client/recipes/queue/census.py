@@ -29,7 +29,8 @@ class Census:
     revision: int
     total: int  # of all keys below the prefix
     listed: list[KeyValue] = field(default_factory=list)  # without their values
-    unlisted: dict[tuple[bytes, bytes], int] = field(default_factory=dict)  # counts, by range
+    # The rest of each run, which was only counted: the number of keys, by their start and end.
+    unlisted: dict[tuple[bytes, bytes], int] = field(default_factory=dict)
 
     @property
     def count(self) -> int:
@@ -50,16 +51,21 @@ async def current_items(client: BaseClient, keys: QueueKeys) -> Census:
 async def count_items(
     client: BaseClient, keys: QueueKeys, revision: int = 0, spare_keys: int = 0
 ) -> Census:
-    """The pages have `spare_keys` more keys than usual.  Raises Compacted."""
+    """Count at `revision`, or now if it is 0, in pages that have `spare_keys` more keys than usual.
+
+    The names alone leave two kinds of key in doubt, and these are read again.  A key with an item's
+    form may be a lock's, which only its lease shows.  A key of another form is an item if an older
+    worker has *marked* it with a claim or an attempt record.  Raises Compacted.
+    """
     page_keys = COUNTED_KEYS + spare_keys
     census = await _count(client, keys, keys.items, keys.is_item, revision, page_keys)
-    marks: dict[bytes, int] = {}
+    marks: dict[bytes, int] = {}  # the revision of the mark, by the marked key
     if census.count < census.total:
         claims = await client.get_prefix(keys.claims, revision=census.revision, keys_only=True)
         marks = marks_of(keys, claims)
-    doubtful = [kv.key for kv in census.listed if keys.may_be_lock(kv.key)]
+    possible_locks = [kv.key for kv in census.listed if keys.may_be_lock(kv.key)]
     census.listed = [kv for kv in census.listed if not keys.may_be_lock(kv.key)]
-    for kv in await read_keys(client, [*doubtful, *marks], census.revision):
+    for kv in await read_keys(client, [*possible_locks, *marks], census.revision):
         if keys.is_item(kv, marks.get(kv.key, 0)):
             census.listed.append(kv)
     return census
@@ -93,18 +99,20 @@ async def _count(
         following, unread = page[-1].key + b"\0", page.count - len(page)
         run = keys.run_of(page[0].key)
         if run and len(wanted) == len(page) and page[-1].key.startswith(run):
+            # A page's `count` covers all keys from its start on, so the difference is the rest.
             page = await read(prefix_end(run))
             census.unlisted[following, prefix_end(run)] = unread - page.count
         else:
-            page_keys *= 2 if len(wanted) < len(page) < MAX_PAGE_KEYS else 1
+            if len(wanted) < len(page) < MAX_PAGE_KEYS:  # many foreign keys may follow
+                page_keys *= 2
             page = await read(keys.next_form(following) if prefix == keys.items else following)
 
 
 async def read_keys(client: BaseClient, names: Sequence[bytes], revision: int) -> list[KeyValue]:
     """Read those of the keys that exist, with their leases, but usually without their values.
 
-    etcd 3.7 omits the leases from a read with `keys_only`, so a condition tests them.
-    Raises Compacted.
+    etcd 3.7 omits the leases from a read with `keys_only`.  So that option is used only if the
+    conditions show that no key of the batch has a lease.  Raises Compacted.
     """
     found: list[KeyValue] = []
     for start in range(0, len(names), CHECKED_KEYS):

@@ -25,7 +25,7 @@ from trioetcd.wire.errors import TooManyOperations
 SPARE_KEYS = 16  # in a page; they cost as much as one more page, and may cover further priorities
 GROWTH = 8  # of the number of pages from one call to the next
 
-type Span = tuple[bytes, bytes]
+type Span = tuple[bytes, bytes]  # the start and the end of a range of keys
 
 
 class DelayedSearch:
@@ -39,8 +39,12 @@ class DelayedSearch:
         self._max_pages = CHECKED_KEYS  # in one call
 
     async def first(self, view: View, needed: int, now: float) -> list[KeyValue]:
-        """Return the first items of each priority, until `needed` are due.  Raises Compacted."""
-        keys, end = self._keys, self._keys.retries + b":"
+        """Return the first items of each priority, until `needed` are due.  Raises Compacted.
+
+        The view has the first page of the delayed items, and the first undelayed (`plain`) items.
+        A span's page may end early, so `found` is complete only up to the first unread span.
+        """
+        keys, end = self._keys, self._keys.retries_end
         if not (start := self._following(view.heads.delayed, end, now)):
             return view.delayed
         if len(view.plain) >= needed:  # items of a lower priority come after all of those
@@ -48,11 +52,12 @@ class DelayedSearch:
         targets = {keys.retries_of(priority): priority for priority in self._jumps}
         cuts = sorted(target for target in targets if start < target < end)
         spans = deque(pairwise([start, *cuts, end]) if start < end else ())
-        found, size = list(view.delayed), 1
+        found, page_count = list(view.delayed), 1
         due = [kv.key for kv in found if keys.parse(kv).due <= now]
-        while spans and sum(key < spans[0][0] for key in due) < needed:
-            pages = await self._read(list(islice(spans, size)), needed + SPARE_KEYS, view.revision)
-            unread = []
+        while spans and sum(key < _first_unread(spans) for key in due) < needed:
+            batch = list(islice(spans, page_count))
+            pages = await self._read(batch, needed + SPARE_KEYS, view.revision)
+            unread = []  # the rest of each span that may have further items that are due
             for page in pages:
                 start, end = spans.popleft()
                 items = list(filter(keys.is_item, page))
@@ -63,9 +68,9 @@ class DelayedSearch:
                 if following := self._following(page, end, now):
                     unread.append((following, end))
             spans.extendleft(reversed(unread))
-            size = min(size * GROWTH, CHECKED_KEYS)
+            page_count = min(page_count * GROWTH, CHECKED_KEYS)
         found.sort(key=attrgetter("key"))
-        return [kv for kv in found if not spans or kv.key < spans[0][0]]
+        return [kv for kv in found if not spans or kv.key < _first_unread(spans)]
 
     def _following(self, page: Listing, end: bytes, now: float) -> bytes:
         """The first key between this page and `end` at which an item may be due, or nothing."""
@@ -90,3 +95,8 @@ class DelayedSearch:
                 if len(spans) == 1:
                     raise
                 self._max_pages = len(spans) // 2
+
+
+def _first_unread(spans: deque[Span]) -> bytes:
+    start, _ = spans[0]
+    return start

@@ -1,4 +1,23 @@
-"""Does the I/O that a `Consumer` asks for.  It decides nothing about the queue."""
+"""Does the I/O that a `Consumer` asks for.  It decides nothing about the queue.
+
+A consumer is the state machine behind one `get`, one `take` or one worker.  Each of its steps takes
+the reply to the previous action, and returns the next action, from one of these families:
+
+    Request   Send, Search, GrantLine, RenewLine, RevokeLine.  The reply is the server's result or
+              error, or `Silence.INTERRUPTED` if the request is cut short, and may still be applied.
+              The pause `BackOff` is treated like a request.
+    Wait      WatchQueue, WatchTicket, Sleep.  The reply is None, whatever has ended the wait, or
+              else the error of its watch.
+    Result    NeedLease, DropLease, Start, Deliver, Finish.  `run` returns these for its caller to
+              perform.  Only `NeedLease` gets a reply, from `use_lease` or `report_lease_error`.
+    Fail      `run` raises its error.
+
+An action is cut short by `interrupt`, by a cancellation of `run`, or at its deadline `until`, which
+`Send`, `RevokeLine` and all waits have.  `wake` ends only waits.
+
+The *line* is where the queue's idle workers wait, each with a *ticket* under one shared lease.
+An *outcome* is the write that ends a claim, such as the removal of a finished item.
+"""
 
 from contextlib import suppress
 from functools import partial
@@ -18,7 +37,7 @@ from trioetcd.client.recipes.queue.protocol.actions import Action, Now, Reply, R
 from trioetcd.client.recipes.queue.protocol.claims import Claim
 from trioetcd.client.recipes.queue.protocol.consumer import CLEANUP_SECONDS, Consumer, Ending
 from trioetcd.client.recipes.queue.protocol.line import LINE_TTL
-from trioetcd.client.recipes.queue.protocol.policy import request_of
+from trioetcd.client.recipes.queue.protocol.policy import retry_request_of
 from trioetcd.client.recipes.queue.protocol.refusals import explained, explanation
 from trioetcd.client.recipes.queue.search import QueueSearch
 from trioetcd.client.watch import WatchRange
@@ -30,11 +49,11 @@ class Driver:
 
     def __init__(self, client: BaseClient, consumer: Consumer, work: Work | None = None) -> None:
         self.consumer = consumer
-        self.reply: Reply = None  # for the next step
+        self._reply: Reply = None  # for the next step, which may be in a later call of `run`
         self._client = client
-        self._work = work  # of a worker
-        self._lease: Lease | None = None
-        self._action: Action | None = None
+        self._work = work  # tells a worker when to pause or stop; None for `get` and `take`
+        self._lease: Lease | None = None  # the latest for claims
+        self._action: Action | None = None  # the latest
         self._scope = trio.CancelScope()  # of that action
         self._stepped = trio.lowlevel.ParkingLot()
         self._is_finishing = False
@@ -49,16 +68,17 @@ class Driver:
             if isinstance(action, Result):
                 return action
             if not isinstance(action, actions.Wait):
-                self.reply = Silence.INTERRUPTED  # unless the request ends
+                # This reply stays if a cancellation or an exception skips the assignments below.
+                self._reply = Silence.INTERRUPTED
             with trio.CancelScope(deadline=getattr(action, "until", inf)) as self._scope:
                 try:
-                    self.reply = await self._perform(action)
+                    self._reply = await self._perform(action)
                 except EtcdError as error:
-                    self.reply = error
+                    self._reply = error
 
     def _step(self) -> Action:
         self._poll()
-        reply, self.reply = self.reply, None
+        reply, self._reply = self._reply, None
         action = self.consumer.step(reply, _now())
         while self.consumer.notices:
             text, cause = self.consumer.notices.pop(0)
@@ -109,17 +129,24 @@ class Driver:
 
     def use_lease(self, lease: Lease) -> None:
         """Reply to `NeedLease`.  The lease's revoke will wait for the outcomes of its claims."""
-        self._lease, self.reply = lease, lease.id
+        self._lease, self._reply = lease, lease.id
+        # Revoking deletes the claims, so a finished job without its outcome would seem to have
+        # crashed.  The end of the lease's block awaits this hook first.
         lease._before_revoke = partial(self.until_written, lease.id)
+
+    def report_lease_error(self, error: EtcdError) -> None:
+        """Reply to `NeedLease` with the error that has kept the caller from using a lease."""
+        self._reply = error
 
     def end_job(
         self, claim: Claim, ending: Ending, error: BaseException | None = None, seconds: float = inf
     ) -> None:
+        """Report the end of a job, which has raised `error` or has succeeded in `seconds`."""
         self._poll()
         text = "" if error is None else describe_failure(error)
-        request = request_of(error)
-        ending = ending if request.counts else Ending.DEFERRED
-        self.consumer.end_job(claim, ending, _now(), seconds, text, request.delay)
+        retry = retry_request_of(error)
+        ending = ending if retry.counts_as_attempt else Ending.DEFERRED
+        self.consumer.end_job(claim, ending, _now(), seconds, text, retry.delay)
         self.wake()
 
     def wake(self) -> None:
@@ -132,6 +159,7 @@ class Driver:
         self._scope.cancel()
 
     async def until_written(self, lease_id: int) -> None:
+        """Wait until no outcome and no unanswered claim is left that depends on this lease."""
         while self.consumer.owes(lease_id):
             await self._stepped.park()
 
@@ -148,6 +176,7 @@ class Driver:
         self.consumer.stop()
         with trio.move_on_after(CLEANUP_SECONDS, shield=True):
             return await self._run_to_end()
+        # The time is up, so a task of the client takes over.
         try:
             self._client._nursery.start_soon(self._run_to_end)
         except RuntimeError:  # the client is closed, and the leases will expire

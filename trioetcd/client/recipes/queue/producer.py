@@ -1,4 +1,18 @@
-"""Adds items to a queue.  A put first reads, to choose the item's key, and then writes."""
+"""Adds items to a queue.  A put first reads, to choose the item's key, and then writes.
+
+    NAME/~seq-NUMBER-STAMP                an item of a queue
+    NAME/PRIORITY/NUMBER-STAMP/NUMBER     an item of a priority queue
+
+The NUMBER orders the items, and the STAMP makes the key unique.  A delayed item begins under a
+*retry key* instead, which has the due time and this key.  The same transaction also writes:
+
+- the key of the item's id, if it has one, which must not be in use;
+- the *guard* of the priority, a key by which Go's priority queue notices concurrent puts;
+- the *reserve* if it is missing: two keys that keep space for a claim, in case a quota fills up.
+
+The put of a large item has `padding`, so that the server refuses it if it could not store the item
+as a dead letter later.
+"""
 
 import random
 import re
@@ -155,7 +169,7 @@ class Producer:
         return when, then
 
     async def _is_unused(self, digest: bytes) -> list[Condition]:
-        """The key of an id does not count if it has outlived its item."""
+        """The conditions that an id is free.  Its key must be absent, or have outlived its item."""
         found = await look_up(self._client, self._keys, digest)
         stale_revision = 0 if found.item else found.revision
         return [

@@ -66,9 +66,9 @@ class _Queue:
         name: Data,
         rng: random.Random,
         policy: RetryPolicy | None = None,
-        oldest: QueueMemories | None = None,
+        memories: QueueMemories | None = None,
     ) -> None:
-        memories = {} if oldest is None else oldest
+        memories = {} if memories is None else memories
         self._client = client
         self._locks = locks
         self._policy = policy or RetryPolicy()

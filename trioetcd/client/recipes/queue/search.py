@@ -67,12 +67,14 @@ class QueueSearch:
         """
         survey, has_priorities = await self._valid_survey(view), self._keys.has_priorities
         while True:
-            revision = min(survey.revision, view.revision)
+            revision = min(survey.revision, view.revision)  # the survey lacks nothing up to here
             found = await self._first_unchanged(survey, view, needed)
             free = [
                 kv for kv in (*found, *view.sequenced, *view.delayed) if kv.key not in view.held
             ]
-            if has_priorities:
+            # `is_enough`: no item that the survey lacks can precede the first `needed` items.
+            # `is_in_order`: no such item can precede any item that the consumer could claim now.
+            if has_priorities:  # a young item may have any priority
                 is_enough, is_in_order = False, not free
             else:
                 is_enough = sum(kv.mod_revision <= revision + 1 for kv in found) >= needed
@@ -111,7 +113,7 @@ class QueueSearch:
             survey.has_caught_up = not page.more
             if until > since and not keys.has_priorities and any(map(keys.is_item, page)):
                 return
-            if limit < MAX_PAGE_KEYS or until == since:
+            if limit < MAX_PAGE_KEYS or until == since:  # one revision may have filled the page
                 limit *= 4
 
     async def _first_unchanged(self, survey: Survey, view: View, needed: int) -> list[KeyValue]:

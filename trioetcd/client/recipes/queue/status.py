@@ -70,7 +70,11 @@ async def _current_status(client: BaseClient, keys: QueueKeys) -> QueueStatus:
 
 
 async def _status(client: BaseClient, keys: QueueKeys, view: View) -> QueueStatus:
-    """Count at the revision of the view."""
+    """Count at the revision of the view, which has the claims (`held`) and the failed attempts.
+
+    The census lists only the first page of each long *run* of similar keys, such as the delayed
+    items of one priority.  It has the rest as `unlisted` ranges, which the server has counted.
+    """
     now, revision = wall_clock(), view.revision
     # Each run then lists a waiting item if it has one, and its first items are its oldest.
     census = await count_items(client, keys, revision, len(view.held) + len(view.failures))
@@ -78,6 +82,7 @@ async def _status(client: BaseClient, keys: QueueKeys, view: View) -> QueueStatu
     for start, end in census.unlisted:
         present.update(one for one in (*view.held, *view.failures) if start <= one < end)
     running = present.intersection(view.held)
+    # These items wait for a retry under their own keys, and not under a key with a due time.
     resting = {name for name, one in view.failures.items() if one.attempt.due > now} & present
     free = [
         keys.parse(kv) for kv in census.listed if kv.key not in running and kv.key not in resting
@@ -86,7 +91,8 @@ async def _status(client: BaseClient, keys: QueueKeys, view: View) -> QueueStatu
     delayed = len(resting) + len(free) - len(waiting)
     for start, end in census.unlisted:
         if start.startswith(keys.retries):
-            later = max(start, keys.retries_after(int(start[len(keys.retries) :][:5]), now))
+            priority = int(start.removeprefix(keys.retries).partition(b"-")[0])
+            later = max(start, keys.retries_after(priority, now))
             delayed += (
                 await client.range(later, end, limit=1, revision=revision, keys_only=True)
             ).count

@@ -29,7 +29,10 @@ async def remove_next(client: BaseClient, consumer: Consumer) -> bytes:
 async def take_next(
     client: BaseClient, locks: Locks, consumer: Consumer, ttl: float
 ) -> AsyncIterator[Job]:
-    """A lease is granted only when there is an item, and ends if the item goes to another."""
+    """A lease is granted only when there is an item, and ends if the item goes to another.
+
+    Each pass of the loop has one lease.  `_running` stops the consumer, so a job ends the loop.
+    """
     endpoints = client._endpoints
     queue = endpoints.prefix + consumer.keys.name
     driver = Driver(client, consumer)
@@ -46,8 +49,9 @@ async def take_next(
             except EtcdError as error:
                 if consumer.is_stopping:
                     raise
-                if not isinstance(error, LeaseLost):
-                    driver.reply = error
+                # No job has begun, so the consumer decides whether to wait and try again.
+                if not isinstance(error, LeaseLost):  # the driver notices a loss by itself
+                    driver.report_lease_error(error)
 
 
 @asynccontextmanager
@@ -70,7 +74,7 @@ async def _running(driver: Driver, locks: Locks, start: Start, lease: Lease) -> 
             driver.end_job(claim, Ending.FAILED, error)
         raise
     driver.end_job(claim, Ending.SUCCEEDED)
-    await driver.run()
+    await driver.run()  # until the success is written
 
 
 @asynccontextmanager
@@ -82,6 +86,7 @@ async def _finishing(driver: Driver, lease: Lease | None = None) -> AsyncIterato
         driver.close()
         raise
     except BaseException:
-        if lease is None or not lease.lost_because or driver.consumer.is_stopping:
+        is_lease_lost = lease is not None and bool(lease.lost_because)
+        if driver.consumer.is_stopping or not is_lease_lost:
             await driver.finish()
         raise

@@ -1,4 +1,13 @@
-"""The waits of a consumer that has found nothing to do."""
+"""The waits of a consumer that has found nothing to do.
+
+Idle consumers stand in a *line*, whose keys share one short lease.  The first consumer watches the
+whole queue (`watch_queue`), and renews that lease.  Each other consumer only watches the key of the
+consumer before it (`until_changed`).  A wait may end without cause, since the consumer reads again.
+
+A client's *survey* remembers which keys of the *mixed range* are items.  In that range, the items
+of priority queues and of Go's recipe lie among the program's own keys.  The consumer has read the
+queue at `wait.revision`, but may know the mixed range only up to the earlier `wait.surveyed`.
+"""
 
 from collections.abc import Awaitable, Callable
 from contextlib import suppress
@@ -24,10 +33,11 @@ CLOCK_CHECK_SECONDS = 60.0  # between readings of the wall clock, which may be s
 async def watch_queue(
     client: BaseClient, keys: QueueKeys, memory: QueueMemory, wait: WatchQueue
 ) -> None:
+    """Wait until an item is put or is due, or a claim of this queue is released."""
     releases = WatchRange(*prefix_range(keys.claims), puts=False)
     await _first_of(
         partial(_until_put, client, keys, memory, wait),
-        partial(until_changed, client, releases, wait.revision, keys.nested_queue),
+        partial(until_changed, client, releases, wait.revision, is_ignored=keys.nested_queue),
         partial(_sleep_until, wait.next_due),
         partial(_keep_line_alive, client, memory.line, wait.line_lease),
     )
@@ -57,7 +67,11 @@ async def until_changed(
     revision: int,
     is_ignored: Callable[[bytes], object] = lambda _: False,
 ) -> None:
-    """The watch starts one revision early, for the reason given at `until_deleted`."""
+    """Wait for an event after `revision`.
+
+    The watch starts one revision early, because Go's etcd may omit a deletion at a watch's first
+    revision after a compaction.
+    """
     wanted = wanted._replace(start_revision=revision, relist=True, starts_in_past=True)
     async with Watch(client._endpoints, wanted, is_patient=True) as batches:
         async for batch in batches:

@@ -2,6 +2,11 @@
 
 All claims of a worker share one lease.  The worker claims only as many items as it can start at
 once, so no item waits for a busy worker, and a crash costs only the running items an attempt.
+
+The *consumer* is a state machine that decides what to claim, and its *driver* sends the requests.
+The main task runs the driver until the consumer needs a lease or has claimed items.  Each lease is
+held by a task of its own, and the jobs run in that lease's block, so its loss cancels them.  The
+consumer then asks for a new lease.  A job reports its end to the driver, which writes the result.
 """
 
 from collections import deque
@@ -21,7 +26,7 @@ from trioetcd.client.recipes.queue.protocol.actions import DropLease, Finish, Ne
 from trioetcd.client.recipes.queue.protocol.claims import Claim, Job
 from trioetcd.client.recipes.queue.protocol.consumer import Consumer, Ending
 from trioetcd.client.recipes.queue.protocol.keys import claim_key
-from trioetcd.client.recipes.queue.protocol.policy import request_of
+from trioetcd.client.recipes.queue.protocol.policy import retry_request_of
 from trioetcd.wire.errors import EtcdError
 from trioetcd.wire.support.tasks import background_tasks
 
@@ -88,6 +93,7 @@ class JobRunner:
             self._driver.interrupt()
 
     async def _prepare_for_exit(self) -> None:
+        """Jobs have outlasted a shutdown.  Record that the process's exit counts as no attempt."""
         self._consumer.prepare_for_exit()
         self._driver.wake()
         await self._driver.until_written(self._lease.id)
@@ -121,7 +127,7 @@ class JobRunner:
                 continue
             with suppress(Exception):  # the renewals report whatever lasts
                 key, token = claim_key(claim.item_key), claim.token
-                await until_deleted(self._client._endpoints, key, token, token)
+                await until_deleted(self._client._endpoints, key, created=token, seen=token)
                 if claim in running and not await self._client.keep_alive_once(lease):
                     lease._lose(REVOKED)
 
@@ -157,7 +163,7 @@ class JobRunner:
     def _log_failure(self, label: str, error: Exception) -> None:
         """A job that only asks for a later retry has no bug to report."""
         queue = shown(self._consumer.keys.name)
-        if not request_of(error).is_bug:
+        if not retry_request_of(error).is_bug:
             why = describe_failure(error)
             log.info("a job of the queue %r has asked for a retry (%s): %s", queue, label, why)
         else:

@@ -28,8 +28,8 @@ it, and the consumer hands "a" back.  Either way, "a" is free again and no job h
 After a lost race or an outage, the consumer therefore just begins again with a new view.
 
 A *suspect* is an item whose last worker has died.  A client runs only one suspect at a time, to
-find the item that kills workers (`selection.py`).  The *reserve* is a key that keeps space for one
-claim, so that a queue whose quota is full can still be drained.
+find the item that kills workers (`selection.py`).  The *reserve* is a pair of keys that keep
+space for one claim, so that a queue whose quota is full can still be drained.
 docs/internals/queue.md has a diagram of the states.
 """
 
@@ -131,6 +131,9 @@ class Consumer:
 
     `name` is unique among the queue's consumers.  `deadline`, on the monotonic clock, limits the
     wait for items and for servers.
+
+    The consumers of one client share `memory`.  Its flag `runs_suspect` is set from the sending of
+    a suspect's claim until its job has ended, or until it is clear that no job will start.
     """
 
     _now: Now
@@ -169,7 +172,7 @@ class Consumer:
         self._failed_rounds = 0  # since a server has last responded
         self._cleanup: list[Action] = []  # what remains of TIDYING
         self._refusal: EtcdError | None = None  # the reason for CHECKING
-        self._reports_others = kind is Kind.WORKER  # until it has done so once
+        self._reports_others = kind is Kind.WORKER  # warns once of keys that are not items
 
     # -- Events, which may come at any time.  The driver then ends a wait.
 
@@ -360,6 +363,8 @@ class Consumer:
             return True
         if self._thrift is not Thrift.NONE:
             return bool(self._outbox)
+        # Successes go with the claim, and failures may follow it unless the queue is ordered.  Any
+        # other outcome has to be written first.
         harmless = 0 if self._policy.is_ordered else self._outbox.failed_jobs
         return len(self._outbox) > len(self._outbox.acknowledgements) + harmless
 
@@ -399,6 +404,11 @@ class Consumer:
         return now < self._deadline and not ticket.is_current(self._wanted)
 
     def _wait(self, surveyed: int, next_due: float, *, for_space: bool = False) -> Action:
+        """Wait for an item, or `for_space` in a full quota, but at most until `next_due`.
+
+        `surveyed` is the revision up to which the consumer has seen all items.  A search may stop
+        before the view's revision, and leave the younger items to the watch of this wait.
+        """
         if self._outbox or self._is_outdated():
             return self._begin()
         if self._now.monotonic >= self._deadline:
@@ -423,7 +433,7 @@ class Consumer:
             return self._begin()
         if self._kind is Kind.GET:
             when = self._choice.conditions(is_ordered=self._policy.is_ordered)
-            then = self._choice.removal() + self._ticket.writes(0)
+            then = self._choice.removal() + self._ticket.removal()
             return self._enter(State.REMOVING, Send(when, then))
         if not self.lease_id:
             return self._enter(State.LEASING, actions.NeedLease())
@@ -451,7 +461,7 @@ class Consumer:
         elif has_short_jobs and len(choice.items) == self._wanted:
             then += self._ticket.move_to_end() + self._selection.reads()
             return self._enter(State.CLAIMING_AHEAD, Send(when, then))
-        return self._enter(State.CLAIMING, Send(when, then + self._ticket.writes(0)))
+        return self._enter(State.CLAIMING, Send(when, then + self._ticket.removal()))
 
     def _on_claimed(self, done: Txn) -> Action:
         values, listings = self._request.results(done)
@@ -478,7 +488,8 @@ class Consumer:
         """Use the claim's view or leave the line promptly, because others leave items for us."""
         for claim, started in self.running.items():
             until = started + SHORT_JOB_SECONDS
-            if claim.token == self._view.revision and self._now.monotonic < until:
+            is_of_latest_claim = claim.token == self._view.revision
+            if is_of_latest_claim and self._now.monotonic < until:
                 return actions.Sleep(until)
         self._wanted = self._free_slots()
         can_go_on = self._wanted and len(self._outbox) <= CLAIM_BATCH
@@ -521,7 +532,7 @@ class Consumer:
         if self._outbox or self._ticket.may_exist or (is_last and self._outbox.has_written):
             prefixes = self.keys.items, self.keys.tickets, self.keys.reserve
             reads = [op.get_prefix(prefix, limit=1, keys_only=True) for prefix in prefixes]
-            then = self._outbox.send_batch() + self._ticket.writes(0) + reads
+            then = self._outbox.send_batch() + self._ticket.removal() + reads
             until = inf if self._outbox else self._now.monotonic + CLEANUP_SECONDS
             return self._enter(State.LEAVING, Send([], then, until))
         if is_last:
@@ -592,6 +603,7 @@ class Consumer:
         return self.memory.has_responded and (self.is_stopping or self._now.monotonic < deadline)
 
     def _ask_for_less(self, refusal: EtcdError) -> Action:
+        """Try a smaller request after a refusal, and fail if there is none."""
         match self.state, self._thrift:
             case State.WAITING | State.LEASING, _:
                 return self._fail(refusal)

@@ -12,7 +12,7 @@ from trioetcd.client.recipes.queue.protocol.dead_letters import SHORT_ERROR_BYTE
 from trioetcd.client.recipes.queue.protocol.keys import LOWEST, MAX_FIELD, Attempt, QueueKeys
 from trioetcd.client.recipes.queue.protocol.outcomes import Reserve
 from trioetcd.client.recipes.queue.protocol.refusals import keep_reserve
-from trioetcd.client.recipes.queue.protocol.settlement import Place, Placement, Settlement
+from trioetcd.client.recipes.queue.protocol.settlement import Form, Place, Placement, Settlement
 from trioetcd.client.recipes.queue.protocol.view import Failure
 from trioetcd.client.txn import Condition, decision_of, key
 from trioetcd.client.values import KeyValue
@@ -43,7 +43,7 @@ def _letter_request_bytes(keys: QueueKeys, item_key: bytes) -> int:
         keys, claim, ended, time=_LARGE, is_ordered=False, unrecorded={}, is_own=False
     )
     item = KeyValue(retry_key, b"", _LARGE, _LARGE, version=1, lease_id=0)
-    forms = [(Place.DEAD_LETTER, Reserve.RESTORE)]
+    forms = [Form(Place.DEAD_LETTER, Reserve.RESTORE)]
     letter = Placement(keys, claim, settlement, item, Failure(ended, _LARGE), forms)
     then = [letter.operation(), *letter.checks(), keep_reserve(keys)]
     return decision_of([], then, []).request({}).ByteSize()

@@ -19,7 +19,8 @@ A STAMP is TIME-RANDOM, or TIME-RANDOM-DIGEST for an item with an id.
 An item's value is stored unchanged, and the queue keeps nothing else below `NAME/`, because Go's
 recipe takes every key there.  `is_item` tells items from other keys.  The keys with `~` are in the
 order in which workers need them, so that the server reads only the first few, however long the
-queue is.
+queue is.  The other forms begin with a digit, and share the *mixed range* with any keys of the
+program, such as `NAME/17`.  A queue such as `NAME/urgent` is *nested*: its keys lie among these.
 """
 
 import json
@@ -38,7 +39,9 @@ LOWEST = 65_535  # priority; etcd's recipe has 16 bits
 MAX_FIELD = 1e15  # above any number or time in a record that a worker has written
 # The errors of parsing JSON that another program has written.
 MALFORMED = KeyError, OverflowError, RecursionError, TypeError, ValueError
-_RETRY = re.compile(rb"~retry-\d{5}-(\d{1,20})-(\d{1,20})-(.*)", re.DOTALL)
+_RETRY = re.compile(
+    rb"~retry-\d{5}-(?P<due>\d{1,20})-(?P<attempts>\d{1,20})-(?P<item>.*)", re.DOTALL
+)
 _PRIORITY = re.compile(rb"(\d{5})/")
 _SEQUENCED = re.compile(rb"~seq-([0-9a-f]{16})")
 _STAMP = re.compile(rb"-(?P<time>\d{16})-[0-9a-f]{8}(?:-(?P<digest>[0-9a-f]{32}))?(?:/\d+)?\Z")
@@ -142,7 +145,10 @@ class QueueKeys:
         self.items = name + b"/"
         self.retries = self.items + b"~retry-"
         self.sequence = self.items + SEQUENCE
-        self.mixed = self.items + b"0", self.items + b"g"  # has the forms that begin without `~`
+        # Ranges end at ":" or "g", the bytes after the last decimal and hexadecimal digit.
+        self.retries_end = self.retries + b":"
+        self.sequence_end = self.sequence + b"g"
+        self.mixed = self.items + b"0", self.items + b"g"  # the start and the end
         self.claims = CLAIMS + self.items
         self.tickets = self.claims + b"~ticket-"
         self.reserve = self.claims + b"~reserve-"
@@ -183,11 +189,7 @@ class QueueKeys:
 
     def next_form(self, key: bytes) -> bytes:
         """The first key from this one on at which the form of an item can begin."""
-        ranges = (
-            self.mixed,
-            (self.retries, self.retries + b":"),
-            (self.sequence, self.sequence + b"g"),
-        )
+        ranges = self.mixed, (self.retries, self.retries_end), (self.sequence, self.sequence_end)
         return next((max(key, start) for start, end in ranges if key < end), prefix_end(self.items))
 
     def run_of(self, key: bytes) -> bytes:
@@ -208,7 +210,8 @@ class QueueKeys:
     def parse(self, kv: KeyValue) -> Item:
         name, attempts, due = kv.key.removeprefix(self.items), 0, 0.0
         if retry := _RETRY.fullmatch(name):
-            name, attempts, due = retry[3], int(retry[2]), int(retry[1]) / MILLISECONDS
+            name, attempts = retry["item"], int(retry["attempts"])
+            due = int(retry["due"]) / MILLISECONDS
         found = _PRIORITY.match(name) if self.has_priorities else None
         priority, revision = int(found[1]) if found else 0, kv.mod_revision
         # A late put must not hold up the keys behind it while other forms of item pass them.  So
@@ -220,12 +223,12 @@ class QueueKeys:
     def original_key(self, item_key: bytes) -> bytes:
         """The key that an item has while it is not delayed."""
         retry = _RETRY.fullmatch(item_key.removeprefix(self.items))
-        return self.items + retry[3] if retry else item_key
+        return self.items + retry["item"] if retry else item_key
 
     def only_keeps_error(self, item_key: bytes, record: Attempt) -> bool:
         """Whether the record of a delayed item says no more than the item's key, and an error."""
         retry = record.error and _RETRY.fullmatch(item_key, len(self.items))
-        return bool(retry and record._replace(error="") == Attempt.neutral(int(retry[2])))
+        return bool(retry and record._replace(error="") == Attempt.neutral(int(retry["attempts"])))
 
     def retries_of(self, priority: int) -> bytes:
         """The prefix of the delayed items with this priority."""

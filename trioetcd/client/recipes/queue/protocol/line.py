@@ -41,8 +41,9 @@ class Line:
 
     lease_id: int = 0  # 0 if unknown
     renewed_at: float = -inf
-    checked: tuple[int, float] = (0, -inf)  # a revision, and when it was seen
-    contended_until: float = -inf
+    checked_revision: int = 0  # the line has advanced once all its tickets are younger than this
+    checked_at: float = -inf  # when that revision was seen
+    contended_until: float = -inf  # until then, the consumers line up even if there are items
     has_rivals: bool = False  # another consumer has taken an item that this client wanted
 
     def on_granted(self, lease_id: int, now: float) -> None:
@@ -112,11 +113,14 @@ class Ticket:
     def writes(self, wanted: int) -> list[Operation]:
         """The operations that make the ticket ask for so many items, or remove it for 0."""
         if not wanted:
-            return [delete(self._key)] if self.may_exist else []
+            return self.removal()
         if self.is_current(wanted) or not self._line.lease_id:
             return []
         self.may_exist = True
         return [put(self._key, wanted, lease_id=self._line.lease_id)]
+
+    def removal(self) -> list[Operation]:
+        return [delete(self._key)] if self.may_exist else []
 
     def move_to_end(self) -> list[Operation]:
         """The operations that ask for as many items again, behind all other workers."""
@@ -134,10 +138,10 @@ class Ticket:
         line = self._line
         # The first ticket changes all the time, so busy workers agree on the lowest lease id.
         line.lease_id = min(ticket.lease_id for ticket in view.line)
-        revision, checked_at = line.checked
-        has_advanced, is_recent = view.line[0].mod_revision > revision, now < checked_at + LINE_TTL
+        has_advanced = view.line[0].mod_revision > line.checked_revision
+        is_recent = now < line.checked_at + LINE_TTL
         if has_advanced or not is_recent:
-            line.checked = view.revision, now
+            line.checked_revision, line.checked_at = view.revision, now
         return has_advanced and is_recent and now >= line.renewed_at + RENEW_SECONDS
 
     def wait(

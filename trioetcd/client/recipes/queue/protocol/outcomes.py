@@ -1,5 +1,9 @@
 """The ways in which a claim ends, each as a write that can be repeated.
 
+A worker *claims* an item with two keys: the claim itself, under the worker's lease, and a *record*
+without a lease, which counts the item's attempts.  The claim's *token* is the revision at which
+both were written.  A record that outlives its claim without being *settled* stands for a crash.
+
 Pure.  Every write compares a revision that it also changes, so at most one copy takes effect,
 however late another arrives.  An outcome has several *forms*, from the preferred one to the one
 that a full quota or a full database is most likely to accept.
@@ -25,11 +29,11 @@ from trioetcd.wire.errors import EtcdError
 
 
 class Reserve(Enum):
-    """What a transaction does with the space that is reserved for a claim (see `refusals`)."""
+    """What a transaction does with the two keys that keep space for a claim under a full quota."""
 
-    RESTORE = auto()
+    RESTORE = auto()  # writes them if they are missing
     IGNORE = auto()
-    SPEND = auto()
+    SPEND = auto()  # deletes them, to make space for this write
 
 
 class Notice(NamedTuple):

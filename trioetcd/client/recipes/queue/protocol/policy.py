@@ -15,33 +15,34 @@ MIN_DEFERRAL_SECONDS = 0.002  # so that the item's next retry key differs from i
 NEVER = inf  # the delay that a job requests with `DoNotRetry`
 
 
-class Request(NamedTuple):
+class RetryRequest(NamedTuple):
     """What a job has asked for with its exception."""
 
     delay: float | None = None  # seconds until the retry, or None if the policy decides
     is_bug: bool = True  # it has raised more than a valid `RetryLater`
-    counts: bool = True  # as an attempt
+    counts_as_attempt: bool = True
 
 
-def request_of(error: BaseException | None) -> Request:
+def retry_request_of(error: BaseException | None) -> RetryRequest:
     """If several of the job's tasks have made a request, the longest delay wins.  Never raises."""
     with suppress(Exception):
         if requests := [_single_request(one) for one in causes_of(error)]:
-            return Request(
+            return RetryRequest(
                 max((one.delay for one in requests if one.delay is not None), default=None),
                 any(one.is_bug for one in requests),
-                any(one.counts for one in requests),
+                any(one.counts_as_attempt for one in requests),
             )
-    return Request()
+    return RetryRequest()
 
 
-def _single_request(error: Exception) -> Request:
+def _single_request(error: Exception) -> RetryRequest:
     if isinstance(error, DoNotRetry):
-        return Request(NEVER)
+        return RetryRequest(NEVER)
     if isinstance(error, RetryLater):
         with suppress(Exception):  # a subclass may have any attributes, or none
-            return Request(retry_seconds(error), is_bug=False, counts=bool(error.count_attempt))
-    return Request()
+            delay, counts = retry_seconds(error), bool(error.count_attempt)
+            return RetryRequest(delay, is_bug=False, counts_as_attempt=counts)
+    return RetryRequest()
 
 
 class RetryPolicy:
@@ -71,7 +72,7 @@ class RetryPolicy:
     def failed(
         self, attempt: Attempt, at: float, error: str, requested: float | None = None
     ) -> Attempt:
-        """The record of an attempt that has failed at this time.  See `Request.delay`."""
+        """The record of an attempt that has failed.  `requested` is the job's own delay, if any."""
         number, is_final = attempt.number, requested == NEVER
         delay = min(self._first * 2.0 ** min(number - 1, MAX_DOUBLINGS), self._longest)
         is_dead = is_final or number >= (self._max_attempts or inf)

@@ -47,7 +47,7 @@ class Experience:
     runs_suspect: bool = False  # a suspect is being claimed, or its job is running
     has_warned_of_old_items: bool = False  # see `old_items.py`
     lost_leases: deque[int] = field(default_factory=lambda: deque(maxlen=LOST_LEASES))
-    # Failures for whose records the store had no space.
+    # Failures for whose records the store had no space, by the item's key without the prefix.
     unrecorded: dict[bytes, Failure] = field(default_factory=dict)
 
 
@@ -71,18 +71,21 @@ class Selection:
         return view_reads(self._keys, self._experience.head_keys + SPARE_KEYS)
 
     def keys_needed(self, view: View, count: int) -> int:
-        """How many keys of each kind hold `count` free items.  Later views read that many."""
+        """How many keys of each kind hold `count` free items.  Later views read that many.
+
+        Claimed and failed items may precede them, and so may *obstacles*: keys that are no items.
+        """
         before = self._experience.head_keys
         # Obstacles count twice, so that a few views get past any number of them.
         needed = len(view.held) + len(self._failures(view)) + 2 * view.obstacles + count
-        self._experience.head_keys = max(needed, before - 1)
+        self._experience.head_keys = max(needed, before - 1)  # it grows at once, and shrinks slowly
         return needed
 
     def heads(self, view: View, count: int) -> Heads | None:
         """The view's items, or None if it takes a search to find the first `count` free ones."""
         has_priorities = self._keys.has_priorities
         if view.marked_failures or (has_priorities and view.heads.delayed.more):
-            return None
+            return None  # items that are due may lie beyond the keys of the view
         may_warn = not self._experience.has_warned_of_old_items
         if may_warn and any(map(view.may_be_old_item, view.heads.plain)):
             return None  # the search finds out whether the key is a lock's, and warns otherwise
@@ -128,6 +131,7 @@ class Selection:
         return self._policy.is_serial or is_given_up
 
     def _failures(self, view: View) -> dict[bytes, Failure]:
+        """The last attempts of unclaimed items, from their records or from this client's memory."""
         prefix, unrecorded = self._keys.items, self._experience.unrecorded
         recorded = {
             name: one
@@ -148,7 +152,7 @@ class Selection:
         A failed item follows the items that were waiting when it failed, unless the queue is
         ordered.  Thus neither retries nor new items can keep the others from being taken.
         """
-        ready: list[list[Item]] = []
+        ready: list[list[Item]] = []  # one ordered list for each kind of key
         failed, later = [], []
         # A sequenced item was put after the revision of its place, so it loses a tie.
         for run in heads.plain, heads.delayed, heads.sequenced:
@@ -157,6 +161,8 @@ class Selection:
                 if kv.key in view.held or kv.key in view.unclaimable:
                     continue
                 item, failure = self._keys.parse(kv), failures.get(kv.key)
+                # A failure does not count if it is an earlier item's with the same key, or if its
+                # record says no more than the key does.
                 if (
                     failure is not None
                     and kv.create_revision <= failure.revision
@@ -170,6 +176,7 @@ class Selection:
         return [*merge(sorted(failed, key=_ORDER), *ready, key=_ORDER), *later]
 
     def _after(self, failure: Failure, item: Item, now: float) -> Item:
+        """The item as its last attempt has left it.  Place 0 is the front of its priority."""
         attempt = failure.attempt
         keeps_place = self._policy.is_ordered or not attempt.due  # a hand-back sets no due time
         must_wait = attempt.is_suspect and self._experience.runs_suspect

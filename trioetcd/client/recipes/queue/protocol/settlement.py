@@ -23,6 +23,7 @@ Pure.
 from collections.abc import Sequence
 from dataclasses import dataclass
 from enum import Enum, auto
+from typing import NamedTuple
 from zlib import crc32
 
 from trioetcd.client.errors import shown
@@ -51,6 +52,13 @@ class Place(Enum):
     MEMORY = auto()  # the same, but only this client knows of the failure
     LATER = auto()  # only the claim ends, so the attempt is settled later like a crash
     NOWHERE = auto()  # another program, such as etcdctl, has removed the item, or it is none
+
+
+class Form(NamedTuple):
+    """One way to write a placement."""
+
+    place: Place
+    reserve: Reserve
 
 
 @dataclass(eq=False)
@@ -84,27 +92,34 @@ class Settlement(Outcome):
     def effects(self, result: Txn) -> Effects:
         if not result.succeeded:
             return Effects()
-        kv = result.get(self.claim.item_key) or KeyValue(self.claim.item_key, b"", 0, 0, 0, 0)
+        item_key, kept_errors = self.claim.item_key, result.listings[-1].count
+        kv = result.get(item_key) or _absent(item_key)
         forms, is_own, ended = self._forms(kv), self.is_own, self.ended
-        if forms[0][0] is Place.RETRY_KEY and result.listings[-1].count >= KEPT_ERRORS:
+        if forms[0].place is Place.RETRY_KEY and kept_errors >= KEPT_ERRORS:
             ended = ended._replace(error="")
         failure = Failure(ended, result.revision)
         return Effects([Placement(self.keys, self.claim, self, kv, failure, forms, is_own=is_own)])
 
-    def _forms(self, kv: KeyValue) -> list[tuple[Place, Reserve]]:
+    def _forms(self, kv: KeyValue) -> list[Form]:
+        """The forms for this item, from the preferred one to the last resort."""
         is_gone, was_replaced = not kv.create_revision, 0 < self.claim.token < kv.create_revision
         if is_gone or was_replaced or not self.keys.is_item(kv, self.claim.token):
-            return [(Place.NOWHERE, Reserve.IGNORE)]
-        forms = [(Place.RECORD, Reserve.RESTORE)]
+            return [Form(Place.NOWHERE, Reserve.IGNORE)]
+        forms = [Form(Place.RECORD, Reserve.RESTORE)]
         if self.ended.fatal_error:
-            forms.insert(0, (Place.DEAD_LETTER, Reserve.RESTORE))
+            forms.insert(0, Form(Place.DEAD_LETTER, Reserve.RESTORE))
         elif self.is_ordered:  # it is the next to be claimed, so its record may use up the reserve
-            forms.append((Place.RECORD, Reserve.IGNORE))
+            forms.append(Form(Place.RECORD, Reserve.IGNORE))
         elif not self.ended.is_suspect:  # only a record can store that its worker has died
-            forms.insert(0, (Place.RETRY_KEY, Reserve.RESTORE))
+            forms.insert(0, Form(Place.RETRY_KEY, Reserve.RESTORE))
         if not self.keys.has_form(kv.key):  # without its record, the key would not be an item
-            return [*forms, (Place.RECORD, Reserve.IGNORE)]
-        return [*forms, (Place.MEMORY, Reserve.RESTORE), (Place.MEMORY, Reserve.IGNORE)]
+            return [*forms, Form(Place.RECORD, Reserve.IGNORE)]
+        return [*forms, Form(Place.MEMORY, Reserve.RESTORE), Form(Place.MEMORY, Reserve.IGNORE)]
+
+
+def _absent(name: bytes) -> KeyValue:
+    """A missing key, as the conditions of a transaction see it."""
+    return KeyValue(name, b"", create_revision=0, mod_revision=0, version=0, lease_id=0)
 
 
 @dataclass(eq=False)
@@ -114,12 +129,12 @@ class Placement(Outcome):
     settlement: Settlement
     kv: KeyValue
     failure: Failure
-    forms: list[tuple[Place, Reserve]]
+    forms: list[Form]  # the inherited `form` is the index of the one to try next
     refusal: EtcdError | None = None  # of the item's move
 
     @property
     def reserves(self) -> Sequence[Reserve]:
-        return [reserve for _, reserve in self.forms]
+        return [form.reserve for form in self.forms]
 
     @property
     def size(self) -> int:
@@ -127,7 +142,7 @@ class Placement(Outcome):
 
     @property
     def _place(self) -> Place:
-        return self.forms[self.form][0]
+        return self.forms[self.form].place
 
     @property
     def _letter_key(self) -> bytes:
@@ -172,9 +187,14 @@ class Placement(Outcome):
                 return []
 
     def shrink(self, refusal: EtcdError, now: float) -> bool:
+        """Make the write smaller after a refusal, and return whether there is anything to try.
+
+        A full database leaves only `Place.LATER`.  Otherwise the error's text is dropped or
+        shortened first, and only then does the next form follow.
+        """
         if isinstance(refusal, NoSpace):  # no worker can claim, so dropping the record helps none
             is_new = self._place is not Place.LATER
-            self.forms, self.form = [(Place.LATER, Reserve.IGNORE)], 0
+            self.forms, self.form = [Form(Place.LATER, Reserve.IGNORE)], 0
             return is_new and self.is_own
         if (attempt := self.failure.attempt).error:
             self.failure = self.failure._replace(attempt=attempt._replace(error=""))
@@ -193,6 +213,7 @@ class Placement(Outcome):
         return has_next
 
     def _stay_after(self, refusal: EtcdError, now: float) -> None:
+        """The item stays under its key.  If it is dead, delay the next try of its letter."""
         attempt, self.refusal = self.failure.attempt, refusal
         if attempt.fatal_error:
             seconds = OVERSIZED_LETTER_SECONDS if is_too_large(refusal) else REFUSED_LETTER_SECONDS

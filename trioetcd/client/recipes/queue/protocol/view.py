@@ -1,4 +1,17 @@
-"""What a consumer reads before it claims: all claims, the line, and the first few item keys."""
+"""What a consumer reads before it claims: all claims, the line, and the first few item keys.
+
+Below `__claims/NAME/` are the *claims* of running jobs, the *records* that count each item's
+attempts, the *tickets* of the workers that wait in line, and the *reserve* for a full quota.  A
+view has all of these.  Of the keys below `NAME/`, it has the *head* of each of three ranges:
+
+    plain       Items of priority queues and of Go's recipe.  They share the *mixed range* with any
+                keys of the program, so the client keeps a *survey* of the items in that range.
+    delayed     Items that wait for a time, below `NAME/~retry-`.
+    sequenced   Items of `Queue.put`, below `NAME/~seq-`.
+
+Usually its form shows whether a key is an item.  A key of another form is an item only if it is
+*marked*, which means that an older worker has written a claim or a record for it.
+"""
 
 import re
 from collections.abc import Iterable, Sequence
@@ -140,20 +153,18 @@ class View:
         The keys of the mixed range do not count, because a survey deals with those.
         """
         keys = self._keys
-        ends = keys.retries + b":", keys.sequence + b"g"
-        return sum(
-            kv.key < last and not keys.is_item(kv)
-            for head, last in zip(self.heads[1:], ends, strict=True)
-            for kv in head
-        )
+        heads = (self.heads.delayed, keys.retries_end), (self.heads.sequenced, keys.sequence_end)
+        return sum(kv.key < end and not keys.is_item(kv) for head, end in heads for kv in head)
 
     def shows_plain_items(self, needed: int) -> bool:
         """Whether `plain` has the first `needed` items of the mixed range, or all of them."""
         keys, head = self._keys, self.heads.plain
         if any(keys.may_be_lock(kv.key) for kv in self.plain):
-            return False
-        if not head.more or head[-1].key >= keys.mixed[1]:
+            return False  # only the lease tells, which a read without values may omit
+        _, mixed_end = keys.mixed
+        if not head.more or head[-1].key >= mixed_end:
             return True
+        # Only with priorities are the first keys also the first to be delivered.
         return keys.has_priorities and len(self.plain) >= needed
 
     def shows_free(self, item_key: bytes) -> bool:
