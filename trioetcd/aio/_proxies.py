@@ -57,7 +57,7 @@ class Block:
         self._body, self._lifetime = body, Lifetime()
         settled: asyncio.Future[Any] = loop.create_future()
         hold = partial(self._hold, owner, settled)
-        self._running = run(hold, on_loss=self._close, is_first=self._is_client)
+        self._running = run(hold, on_abandon=self._close, is_first=self._is_client)
         self._token = trio.lowlevel.current_trio_token()
         self._running.add_done_callback(lambda _: _settle(settled, None))
         try:
@@ -330,7 +330,7 @@ def _callable_from_trio(function: Callable[..., Any]) -> Callable[..., Any]:
 def run[T](
     function: Callable[[], Awaitable[T]],
     *,
-    on_loss: Callable[[], object] = lambda: None,
+    on_abandon: Callable[[], object] = lambda: None,
     is_first: bool = False,
 ) -> Answer[T]:
     """`in_trio`, which only `open_client` (`is_first`) may call first in a thread.
@@ -342,7 +342,7 @@ def run[T](
     if not is_first:
         _require_own_thread()
         note_caller()
-    return in_trio(function, on_loss)
+    return in_trio(function, on_abandon)
 
 
 def _require_asyncio() -> None:

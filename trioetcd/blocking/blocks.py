@@ -67,7 +67,7 @@ class Block(limits.Limit):
             limits.entered()  # which drops this block
         failure = self._held.failure if has_exited else error
         if self._state.is_closed:
-            failure = LoopEnded(self._portal.loop.ended)
+            failure = LoopEnded(self._portal.loop.ended_message)
         outcome = self._state.outcome(failure)
         if outcome is not None and outcome is not error:
             raise outcome
@@ -127,7 +127,7 @@ class Block(limits.Limit):
             if self._lease is not None:
                 raise self._lease._loss()
             self._wait_for_exit()
-            raise self._held.failure or LoopEnded(self._portal.loop.ended)
+            raise self._held.failure or LoopEnded(self._portal.loop.ended_message)
 
     # -- In Trio
 

@@ -393,11 +393,12 @@ class Pages(Streaming):
         await trio.lowlevel.checkpoint_if_cancelled()
         if self._left == 0:
             raise StopAsyncIteration
+        # The first page always comes from a range, which fixes the revision and counts the keys.
         least = 1 if self._is_scan else self._page_keys
         while self._left is None or len(self._ready) < min(least, self._left):
             if self._left is None or not await self._receive():
-                here = len(self._ready)
-                self._left = here + await self._read_page()
+                buffered = len(self._ready)
+                self._left = buffered + await self._read_page()
                 self._total = self._total or self._left
         items = tuple(self._ready.popleft() for _ in range(min(self._page_keys, len(self._ready))))
         count, self._left = self._left, self._left - len(items)
@@ -464,7 +465,10 @@ class Pages(Streaming):
         return True
 
     async def _open_stream(self) -> ClientStreamingCall:
-        request, metadata = self._request(0).SerializeToString(), await self._endpoints.metadata()
+        request, metadata = (
+            self._request(limit=0).SerializeToString(),
+            await self._endpoints.metadata(),
+        )
         stream = await self._endpoints.open_stream(_RANGE_STREAM, metadata, request)
         try:
             stream.send_nowait(with_prefix(self._endpoints.prefix, _RANGE_STREAM, request))

@@ -3,6 +3,16 @@
 Each confirmed keep-alive postpones the cancellation, which always comes a margin before the lease
 can expire at the server.  That time is not set as the cancel scope's deadline: calls send their
 deadline to the server, which would abort them even though the lease has been renewed since.
+
+The block of `Leases.lease` has three steps, which recipes may also take one by one:
+
+1. `_granted` requests the lease.
+2. `_kept_alive` starts two tasks.  One sends the keep-alives, and the other watches the deadline.
+   Either may declare the `Lease` *lost*, which cancels its scope, and so the block, for good.
+3. `_release` revokes the lease, and leaves that to the background if no server responds.
+
+All leases of a client send their keep-alives on one `SharedStream`.  The leases of `LeasePool` are
+separate from all this: they serve `put(…, ttl=…)`, and are never renewed.
 Source: etcd client/v3/lease.go; lease deadlines count from when a keep-alive was sent.
 """
 
@@ -78,13 +88,20 @@ def lease_seconds(ttl: float | timedelta) -> int:
     return ceil(ttl)
 
 
+class _Stall(NamedTuple):
+    """A time for which the event loop has not run.  It explains a loss to the program."""
+
+    ended_at: float
+    seconds: float
+
+
 class Lease:
     """A lease that the client keeps alive for the duration of a block."""
 
     def __init__(self, lease_id: int, ttl: float, granted_at: float) -> None:
         self.id = lease_id  # The lease's id, for `put(…, lease_id=…)` and `trioetcd ctl lease`.
         self.ttl = ttl  # The TTL in seconds, as granted by the server.
-        self._scope = trio.CancelScope()
+        self._scope = trio.CancelScope()  # of the block; it is cancelled once the lease is lost
         self._renewed_at = granted_at  # when the last keep-alive was sent that has succeeded
         self._ends_at = 0.0  # when the block is cancelled, if no keep-alive succeeds; Trio time
         self.key = b""  # The key of the lock that uses this lease, if any.
@@ -93,8 +110,8 @@ class Lease:
         self._waits: list[trio.CancelScope] = []  # of `_wait_lost`
         self._lifetime = Lifetime()  # notices a fork
         self._clock = trio.lowlevel.current_clock()  # which other threads can read, too
-        self._check_at = inf  # when `_run_out` should wake next
-        self._stalls: list[tuple[float, float]] = []  # when it woke late, and by how many seconds
+        self._check_at = inf  # when `_watch_deadline` should wake next
+        self._stalls: list[_Stall] = []  # that this task has noticed since the last renewal
         # Waits for a recipe's last writes under the lease, which may outlast the block.
         self._before_revoke: Callable[[], Awaitable[object]] | None = None
         # Receives the revision at which the end of the block has deleted the lease's keys.
@@ -107,8 +124,8 @@ class Lease:
             self._lose("the server does not know it: it was revoked, or has expired")
         self.ttl, self._renewed_at, self._failure = ttl, sent_at, None
         self._ends_at = sent_at + ttl * (1 - MARGIN)
-        self._suspended = os_processes.suspended_seconds()
-        self._stalls = [stall for stall in self._stalls if stall[0] > sent_at]
+        self._suspended = os_processes.suspended_seconds()  # so far; Trio's clock omits that time
+        self._stalls = [stall for stall in self._stalls if stall.ended_at > sent_at]
 
     def _lose(self, why: str) -> None:
         """Cancel the block."""
@@ -131,7 +148,7 @@ class Lease:
         if not trio.lowlevel.in_trio_run():  # a task of an abandoned run is being finalized
             return ""
         now = trio.current_time()
-        blocked = sum(seconds for _, seconds in self._stalls) + max(0, now - self._check_at)
+        blocked = sum(stall.seconds for stall in self._stalls) + max(0, now - self._check_at)
         if now < self._ends_at or blocked <= self.ttl / KEEP_ALIVES:
             return ""
         return (
@@ -168,12 +185,12 @@ class Lease:
             os_processes.suspended_seconds() - self._suspended
         )
 
-    async def _run_out(self) -> None:
+    async def _watch_deadline(self) -> None:
         """Cancel the block when `_ends_at` is reached."""
         while self._now() < self._ends_at:
             now = trio.current_time()
             if now > self._check_at:
-                self._stalls.append((now, now - self._check_at))
+                self._stalls.append(_Stall(ended_at=now, seconds=now - self._check_at))
             self._check_at = min(now + self.ttl / LOOP_CHECKS, self._ends_at)
             await trio.sleep_until(self._check_at)
         self._lose_if_late()
@@ -191,7 +208,8 @@ class _KeepAliveStream:
         self.scope = trio.CancelScope()
         self.is_retired = False  # it gets no more requests, and closes when none is awaited
         self._stream: ClientStreamingCall | None = None
-        self._open: deque[tuple[int, trio.MemorySendChannel[int]]] = deque()  # lease, for its TTL
+        # For each request, the lease's id and the channel that gets the response's TTL.
+        self._unanswered: deque[tuple[int, trio.MemorySendChannel[int]]] = deque()
         self._has_ended = False
         self._waiting = 0  # tasks in `renew`
 
@@ -203,18 +221,22 @@ class _KeepAliveStream:
                 )
         finally:
             self.is_retired = self._has_ended = True
-            for _, result in self._open:
+            for _, result in self._unanswered:
                 result.close()
 
     async def _converse(self, stream: ClientStreamingCall) -> None:
         self._stream = stream
-        for lease_id, _ in self._open:
+        for lease_id, _ in self._unanswered:
             self._send(lease_id)
         while (answer := await stream.receive()) is not None:
             response = decoded(etcdserverpb.LeaseKeepAliveResponse, answer)
-            if not self._open or self._open[0][0] != response.ID:
+            if not self._unanswered:
                 return
-            self._open.popleft()[1].send_nowait(response.TTL)
+            lease_id, result = self._unanswered[0]
+            if lease_id != response.ID:  # the order is broken, so the stream is given up
+                return
+            self._unanswered.popleft()
+            result.send_nowait(response.TTL)
 
     def _send(self, lease_id: int) -> None:
         if self._stream is not None:
@@ -227,7 +249,7 @@ class _KeepAliveStream:
         if self._has_ended:
             raise trio.BrokenResourceError
         result, ttls = trio.open_memory_channel[int](1)
-        self._open.append((lease_id, result))
+        self._unanswered.append((lease_id, result))
         self._send(lease_id)
         self._waiting += 1
         try:
@@ -275,7 +297,7 @@ class _NotRevoked(Enum):
 
 
 class Leases:
-    """`nursery` holds the tasks that keep leases alive."""
+    """The client's methods for leases.  `nursery` holds the tasks that keep leases alive."""
 
     def __init__(self, endpoints: Endpoints, nursery: IsolatingNursery) -> None:
         self._endpoints = endpoints
@@ -310,9 +332,9 @@ class Leases:
     def _kept_alive(self, lease: Lease) -> Iterator[None]:
         """Renew a new lease during the block, and raise LeaseLost.  `_release` has to follow."""
         stop = trio.CancelScope()
-        lease._check_at = trio.current_time()  # the block may stop the loop before `_keep` starts
+        lease._check_at = trio.current_time()  # the block may stop the loop before the tasks start
         self._lease_ends[lease.id] = trio.Event()
-        self._nursery.start_soon(self._keep, lease, stop)
+        self._nursery.start_soon(self._run_lease_tasks, lease, stop)
         try:
             with lease._scope:
                 yield
@@ -407,13 +429,13 @@ class Leases:
                 except EtcdError:
                     return _NotRevoked.REFUSED
 
-    async def _keep(self, lease: Lease, stop: trio.CancelScope) -> None:
+    async def _run_lease_tasks(self, lease: Lease, stop: trio.CancelScope) -> None:
         """Keep the lease alive until the block exits.  If the client closes first, cancel it."""
         try:
             with stop, self._shared_stream:
                 async with trio.open_nursery() as nursery:
-                    nursery.start_soon(lease._run_out)
-                    nursery.start_soon(self._keep_alive, lease)
+                    nursery.start_soon(lease._watch_deadline)
+                    nursery.start_soon(self._renew_regularly, lease)
                     await self._endpoints.closed.wait()
                     stop.cancel()
         except Exception as error:
@@ -422,11 +444,12 @@ class Leases:
         finally:
             lease._lose("the client was closed")
 
-    async def _keep_alive(self, lease: Lease) -> None:
+    async def _renew_regularly(self, lease: Lease) -> None:
         """Send keep-alives on the shared stream.
 
         One that fails or is slow is repeated at one endpoint after another, without waiting for
         slow answers.  Each repetition has a stream of its own, because a refusal ends a stream.
+        The first success cancels the nursery `tries`, and with it the inner loop.
         """
         while not lease._scope.cancel_called:
             interval = lease.ttl / KEEP_ALIVES
@@ -435,16 +458,18 @@ class Leases:
             async with trio.open_nursery() as tries:
                 renew: _Renew = shared.renew
                 while not lease._scope.cancel_called:
-                    is_over = trio.Event()
-                    tries.start_soon(self._renew, lease, renew, tries.cancel_scope, is_over)
+                    has_failed = trio.Event()
+                    tries.start_soon(
+                        self._attempt_renewal, lease, renew, tries.cancel_scope, has_failed
+                    )
                     with trio.move_on_after(interval / 2):
-                        await is_over.wait()
+                        await has_failed.wait()
                     await trio.sleep(self._endpoints.retry._pause(0, self._endpoints.rng))
                     shared.retire()
                     renew = self._try_keep_alive  # this loop retries sooner than a call would
 
-    async def _renew(
-        self, lease: Lease, renew: _Renew, tries: trio.CancelScope, is_over: trio.Event
+    async def _attempt_renewal(
+        self, lease: Lease, renew: _Renew, tries: trio.CancelScope, has_failed: trio.Event
     ) -> None:
         try:
             sent_at = trio.current_time()
@@ -453,7 +478,7 @@ class Leases:
             lease._renewed(sent_at, ttl)
             tries.cancel()
         except TRY_AGAIN:
-            is_over.set()
+            has_failed.set()
         except Exception as error:  # of the `password` function, which gets time to recover
             lease._failure = error
 
@@ -577,7 +602,7 @@ class LeasePool:
             at = bisect_left(self._leases, now + ttl, key=_EXPIRY)
             if at == len(self._leases) or self._leases[at].expires_at > now + seconds:
                 return await self._grant(endpoints, seconds)
-            lease = self._leases[at]
+            lease = self._leases[at]  # the first that lasts long enough; it may not be granted yet
             lease.puts += 1
             if lease.puts == POOL_KEYS:
                 del self._leases[at]

@@ -523,6 +523,10 @@ def decision_of(
 def _decide_all(
     conditions: Sequence[AnyCondition], yes: Decision | Branch, no: Decision | Branch
 ) -> Decision | Branch:
+    """The tree that reaches `yes` if all conditions hold, and else `no`.  It grows from the leaves.
+
+    The root has all plain comparisons, and each combination continues at the next one if it holds.
+    """
     for condition in reversed(conditions):
         if isinstance(condition, Combination):
             yes = _decide(condition, yes, no)

@@ -6,6 +6,21 @@
 Each watch has a stream of its own, and no task: messages are read when the program asks for them.
 A slow program lets the stream's HTTP/2 window fill up, which pauses this watch at the server, and
 no other.  After a lost connection the watch resumes after the last batch that the program has read.
+
+`Watching` connects and resumes.  `Watch` turns the messages into batches, and `WatchResponses`
+returns them as they are.  These terms recur:
+
+    confirmed   The server has responded that it has created the watch on this stream.
+    patient     The watch waits for a server without a limit.  An impatient watch gives up as any
+                call does, and becomes patient with its first confirmation.
+    relist      Where history is missing, as after a compaction, the watch reads all its keys and
+                delivers that *listing* instead of an error.  Without a start revision, it also
+                begins with a listing.
+    progress    A message without events, which says that nothing has happened up to a revision.
+                The server sends one periodically, or in response to a *progress request*.
+    slice       A part of a long message, which the connection hands over before the rest has come.
+                A slice may end within a revision, so `Watch` keeps that revision's events back.
+
 Source: etcd api/etcdserverpb/rpc.proto (Watch), client/v3/watch.go (resume).
 """
 
@@ -87,7 +102,8 @@ class WatchRange(NamedTuple):
     relist: bool = False
     puts: bool = True
     deletes: bool = True
-    starts_in_past: bool = False  # of `Watch`: the caller has seen the store at `start_revision`
+    # The caller has seen the store at `start_revision`, so a store that is behind has gone back.
+    starts_in_past: bool = False
 
     def request(self, start_revision: int) -> bytes:
         create = etcdserverpb.WatchCreateRequest(
@@ -156,12 +172,12 @@ class Watching[T](Streaming):
         self._is_patient = is_patient  # true for every watch once it is confirmed
         self._is_confirmed = False  # the server has confirmed the watch of `_stream`
         self._metadata: Headers = ()  # the token of `_stream`
-        self._store_revision = 0  # at the confirmation
-        self._seen_revision = 0  # the highest in any header
+        self._store_revision = 0  # of the member that has confirmed the watch, at that moment
+        self._seen_revision = 0  # the highest that the store is known to have reached
         self._ready: deque[T] = deque()  # items of the last message, which bounds their size
         self._closed = False
         self._connect_error: EtcdError | None = None  # the latest; it explains a timeout
-        self._asked = 0  # progress requests without an answer
+        self._progress_requests = 0  # that have no response yet
         self._waiting = trio.CancelScope()  # of `_message`, cancelled to ask for progress again
 
     async def __aenter__(self) -> Self:
@@ -216,7 +232,7 @@ class Watching[T](Streaming):
         3.5.13 may send the response ahead of earlier events (etcd #15220), but those events are
         still delivered.
         """
-        self._asked += 1
+        self._progress_requests += 1
         if self._stream is not None and self._is_confirmed:
             self._send_for_progress(self._stream)
             until = trio.current_time() + ASK_AGAIN_SECONDS
@@ -262,16 +278,17 @@ class Watching[T](Streaming):
         """
         pause = ASK_AGAIN_SECONDS
         while True:
-            until = trio.current_time() + pause if self._asked else inf
+            until = trio.current_time() + pause if self._progress_requests else inf
             with trio.CancelScope(deadline=until) as self._waiting:
                 return await stream.receive()
             self._send_for_progress(stream)
             pause = min(2 * pause, MAX_ASK_AGAIN_SECONDS)
 
     def _handle(self, answer: etcdserverpb.WatchResponse) -> None:
+        # A response to a progress request may overtake events, so it leaves `next_revision` alone.
         if answer.watch_id == ALL_WATCHES and not answer.events:
-            if self._asked:  # other such messages say nothing about this watch
-                self._asked -= 1
+            if self._progress_requests:  # other such messages say nothing about this watch
+                self._progress_requests -= 1
                 self._ready.extend(self._items_of(answer))
         elif answer.events:
             if revision_of(answer.events[0]) < self.next_revision:
@@ -279,7 +296,7 @@ class Watching[T](Streaming):
             if answer.events:
                 self.next_revision = revision_of(answer.events[-1]) + 1
                 self._ready.extend(self._items_of(answer))
-        elif answer.header.revision >= self.next_revision:
+        elif answer.header.revision >= self.next_revision:  # the periodic report of progress
             self.next_revision = answer.header.revision + 1
             if self._wanted.progress:
                 self._ready.extend(self._items_of(answer))
@@ -289,6 +306,7 @@ class Watching[T](Streaming):
         """The items that a message adds: new events, or a report of progress."""
 
     async def _canceled(self, answer: etcdserverpb.WatchResponse) -> None:
+        """The server has ended the watch.  If this returns, the watch connects again."""
         if answer.cancel_reason or not answer.compact_revision:
             if "no leader" in answer.cancel_reason:
                 return  # another member may have a leader
@@ -370,8 +388,8 @@ class Watching[T](Streaming):
         self._store_revision = created.header.revision
         self._seen_revision = max(self._seen_revision, self._store_revision)
         self._is_confirmed = self._is_patient = True
-        if self._asked:  # requested on an earlier stream, or before the first
-            self._asked = 1
+        if self._progress_requests:  # requested on an earlier stream, or before the first
+            self._progress_requests = 1
             self._send_for_progress(stream)
 
     async def _check_position(self) -> None:
@@ -451,7 +469,7 @@ class Watch(Watching[Batch]):
                 if not self._wanted.relist:
                     raise
                 self.next_revision = 0
-        if self._wanted.starts_in_past:  # even if the confirming member has not reached it
+        if self._wanted.starts_in_past:  # the confirming member may not have reached the start
             self._seen_revision = max(self._seen_revision, self.next_revision - 1)
 
     def _items_of(self, answer: etcdserverpb.WatchResponse) -> Iterable[Batch]:

@@ -42,7 +42,11 @@ class MemberThread:
     def require_running(self) -> None:
         """Raise RuntimeError after `stop`, and in a forked child."""
         if self._loop.has_ended:
-            raise RuntimeError(FORKED) if self._loop.is_foreign else LoopEnded(self._loop.ended)
+            raise (
+                RuntimeError(FORKED)
+                if self._loop.is_foreign
+                else LoopEnded(self._loop.ended_message)
+            )
 
     def run[T](self, function: Callable[[], Awaitable[T]]) -> T:
         """Await `function()` on this thread, and block until it returns.
@@ -66,7 +70,7 @@ class MemberThread:
         """
         self.require_running()
         caller, scope, done = trio.lowlevel.current_trio_token(), trio.CancelScope(), trio.Event()
-        result: outcome.Outcome[T] = outcome.Error(LoopEnded(self._loop.ended))
+        result: outcome.Outcome[T] = outcome.Error(LoopEnded(self._loop.ended_message))
 
         async def run() -> None:
             nonlocal result

@@ -150,11 +150,12 @@ def with_run_argument(function: Callable[..., object]) -> Callable[[Any], Any]:
     if inspect.isgeneratorfunction(function) or inspect.isasyncgenfunction(function):
         raise TypeError("a job's function must not use `yield`: its body would never run")
     # A decorator may hide the parameters of the function that it wraps, or supply its arguments.
-    if _accepts(function, 0) or not _accepts(function, 1, follow_wrapped=False):
-        if _accepts(function, 0, follow_wrapped=False):
-            return lambda _: function()
-    elif _accepts(function, 1):
+    # So the argument is passed if the wrapped function needs one, and the wrapper takes one.
+    gets_argument = not _accepts(function, 0) and _accepts(function, 1, follow_wrapped=False)
+    if gets_argument and _accepts(function, 1):
         return function
+    if not gets_argument and _accepts(function, 0, follow_wrapped=False):
+        return lambda _: function()
     raise TypeError(
         "a job's function must take one argument or none: bind other arguments with "
         "`functools.partial`"

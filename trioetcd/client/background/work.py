@@ -8,8 +8,12 @@ However a client closes, its work ends in this order:
 4. Each claim is released once its function has ended, and never before.
 5. The client ends its lasting blocks (`lasting.py`), and closes its connections.
 
-A program may also end without closing its client.  `process/program_end.py` explains why the work
-then pauses its claims until these steps begin.
+A *claim* is a key under the client's lease that gives this process a run, an item or a leadership.
+A function *overruns* if it continues after it was cut off, as a thread may.
+
+A program may also end without closing its client.  Python then waits for thread pools and runs exit
+handlers, while jobs could fail for no fault of their own.  So the work *pauses* its claims until
+these steps begin.
 """
 
 from collections.abc import Awaitable, Callable, Collection, Iterator
@@ -141,6 +145,7 @@ class Work:
                 is_background.reset(foreground)
             del self._calls[scope]
             self._call_ended.unpark_all()
+        # The function has neither returned nor failed by itself.
         log.warning(
             "%s was cut off by a shutdown (`grace` is %g s)%s",
             *(name, self._grace_seconds, "" if cause is None else f": {cause!r}"),

@@ -1,12 +1,30 @@
 """asyncio's side of a block: stops the tasks of a lost body, and tells whose a cancellation is.
 
-This module observes and acts.  `block_state.py` decides.
+The *body* is the code in an `async with` statement, such as a lock's, or the function of a job.
+The task that runs it is its *owner*.  The *host* is the program with its frameworks, which may
+cancel the owner for reasons of its own.  This module observes and acts, and `BlockState` decides.
+
+When the block is lost, for example with its lease, the body has to stop:
+
+1. `lose` cancels the owner once, with a message that identifies the cancellation as ours.
+2. A task may drop a cancellation.  So `_recheck` keeps inspecting the owner and the tasks that it
+   waits for.  It cancels those again that go on working, and leaves time to those that clean up.
+3. Each call of the client first passes `admit_call`, which refuses the calls of working tasks.
+
+asyncio merges cancellations that overlap, so ours may replace one of the host's, such as that of
+`asyncio.timeout`.  From step 1 on, the messages of the owner's cancellations are therefore
+recorded.  `end` takes our cancellations back.  If the owner still counts more than it began with,
+`end` finds or rebuilds the host's exception, and the statement raises that.
+
+The block of a client itself also finds out whether it surrounds all callers of that client.  Only
+then may the exception of a signal handler be raised from it.
 """
 
 import asyncio
 from collections.abc import Callable, Iterable, Iterator
 from contextlib import contextmanager, suppress
 from contextvars import Context, ContextVar
+from enum import IntEnum, auto
 from itertools import cycle
 from typing import Any
 
@@ -39,18 +57,31 @@ class LossMessage(str):
     __eq__, __hash__ = object.__eq__, object.__hash__
 
 
+class Rank(IntEnum):
+    """Of overlapping cancellations, only the one whose message has the highest rank is raised.
+
+    Ours and anyio's are repeated until they have taken effect, so they can give way.
+    """
+
+    OURS = auto()
+    ANYIO = auto()
+    NO_MESSAGE = auto()
+    OTHER_MESSAGE = auto()
+
+
 class TaskBody:
     """The code that an asyncio task runs in a block, or as a job."""
 
     def __init__(self, loop: asyncio.AbstractEventLoop, background: BaseException | None) -> None:
+        """`background` is the exception that was already being handled when the block began."""
         self.state = BlockState(background, is_cancellable=True)
         self._loop = loop
         self._lease: Lease | None = None
         self._owner: asyncio.Task[Any] | None = None  # while the body runs
         self._has_outside_callers = False  # only for the block of a client
         self._warn: Callable[[object], None] | None = None  # at the owner's end
-        self._earlier = 0  # the owner's count of cancellations when the body began
-        self._sent = 0  # our share of that count
+        self._cancels_before = 0  # the owner's count of cancellations when the body began
+        self._own_cancels = 0  # what we have added to that count
         self._message = LossMessage("trioetcd has cancelled this block")
         self._recorder: internals.CancelRecorder | None = None  # from our first cancellation on
         # The tasks to stop, each with the first LeaseLost that it was seen to handle.
@@ -67,7 +98,7 @@ class TaskBody:
         _entered.set((self,) if alone else (*_open_bodies(), self))
 
     def begin(self, owner: asyncio.Task[Any]) -> None:
-        self._owner, self._earlier = owner, owner.cancelling()
+        self._owner, self._cancels_before = owner, owner.cancelling()
         self.state.begin()
         if self.state.phase is Phase.LOST:
             self.lose()
@@ -91,14 +122,17 @@ class TaskBody:
         if owner is not None and self._recorder is not None:
             self._recorder.stop()
             self._tasks.pop(owner, None)
-            for _ in range(self._sent):
+            for _ in range(self._own_cancels):
                 owner.uncancel()
-            # As in Trio, the outermost of several lost blocks reports its own loss.
-            if isinstance(
-                error, asyncio.CancelledError | LeaseLost | None
-            ) or self.state.reports_loss(error):
-                is_hosts = owner.cancelling() > self._earlier
-                error = self._hosts(error, is_cancelled_by_host=is_hosts)
+            # Any other error is the body's own, and stays.  The LeaseLost of an inner block does
+            # not: as in Trio, the outermost of several lost blocks reports its own loss.
+            if (
+                error is None
+                or isinstance(error, asyncio.CancelledError | LeaseLost)
+                or self.state.reports_loss(error)
+            ):
+                is_hosts = owner.cancelling() > self._cancels_before
+                error = self._hosts_error(error, is_cancelled_by_host=is_hosts)
         self.state.end(error)
         if not isinstance(error, GeneratorExit):  # the collector runs in an arbitrary context
             _entered.set(_open_bodies())
@@ -110,7 +144,7 @@ class TaskBody:
 
     @property
     def was_interrupted(self) -> bool:
-        return self._sent > 0
+        return self._own_cancels > 0
 
     @contextmanager
     def as_client(self) -> Iterator[None]:
@@ -123,10 +157,10 @@ class TaskBody:
     def _encloses_callers(self) -> bool:
         return not self._has_outside_callers and not (self._owner and self._owner.done())
 
-    def _hosts(
+    def _hosts_error(
         self, error: BaseException | None, *, is_cancelled_by_host: bool
     ) -> BaseException | None:
-        """The host's exception that ours has replaced."""
+        """The host's exception that our cancellation has replaced, or None if there is none."""
         found = [one for one in self._causes([error]) if not isinstance(one, Exception)]
         if is_cancelled_by_host:
             assert self._recorder is not None
@@ -173,7 +207,7 @@ class TaskBody:
 
     def _cancel(self, task: asyncio.Task[Any]) -> None:
         if task.cancel(self._message) and task is self._owner:
-            self._sent += 1
+            self._own_cancels += 1
 
     def _find_tasks(self) -> list[asyncio.Task[Any]]:
         self._tasks = {task: error for task, error in self._tasks.items() if not task.done()}
@@ -186,6 +220,7 @@ class TaskBody:
         return tasks
 
     def _activity(self, task: asyncio.Task[Any]) -> Activity:
+        """Whether a suspended task works, cleans up, or is a helper that was never cancelled."""
         if task is not self._owner and not task.cancelling():
             return Activity.HELPING
         errors = self._causes(internals.exceptions_in(task))
@@ -222,6 +257,11 @@ class TaskBody:
         return has_tasks and self._loop is asyncio.get_running_loop()
 
     async def _admit(self) -> None:
+        """Let a call of the lost body pass, or else raise LeaseLost or have its task cancelled.
+
+        Only suspended tasks can be inspected, so a callback of the loop decides.
+        """
+
         def decide() -> None:
             if caller is not None and not is_refused.done():
                 others = map(self._activity, self._find_tasks())
@@ -253,19 +293,16 @@ def note_caller() -> None:
             body._has_outside_callers = True
 
 
-def rank(message: object) -> int:
-    """Of overlapping cancellations, only the one whose message has the highest rank is raised.
-
-    Ours and anyio's are repeated until they have taken effect, so they can give way.
-    """
+def rank(message: object) -> Rank:
     if isinstance(message, LossMessage):
-        return 0
+        return Rank.OURS
     if isinstance(message, str) and "cancel scope" in message:
-        return 1
-    return 2 if message is None else 3
+        return Rank.ANYIO
+    return Rank.NO_MESSAGE if message is None else Rank.OTHER_MESSAGE
 
 
-def _rank_of_error(error: BaseException) -> tuple[bool, int]:
+def _rank_of_error(error: BaseException) -> tuple[bool, Rank]:
+    """Any other exception, such as KeyboardInterrupt, outranks all cancellations."""
     return not isinstance(error, asyncio.CancelledError), rank(_message_of(error))
 
 

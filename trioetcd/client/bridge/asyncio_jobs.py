@@ -1,4 +1,10 @@
-"""Calls the functions of background work, such as queue workers, for the asyncio client."""
+"""Calls the functions of background work, such as queue workers, for the asyncio client.
+
+Trio claims an item, and the function then runs in an asyncio task.  When the program ends, such a
+job should still get its grace period, although asyncio cancels all tasks and closes its loop.  So
+both events begin the work's shutdown instead: `shut_down` stops the claims and starts the grace
+period, and `cut_off` ends that period at once.
+"""
 
 import asyncio
 from collections.abc import AsyncGenerator, Awaitable, Callable
@@ -28,13 +34,13 @@ class AsyncioCaller(JobCaller):
         self._wrap = wrap
         self.loop = asyncio.get_running_loop()
         self._work: Work
-        self._has_shut_down = False
+        self._has_begun_shutdown = False  # in `_cancel`, which each of the work's tasks may call
 
     def attach(self, work: Work) -> None:
         """Tie the work to the running loop, which the client may outlive, as a fixture's does."""
         self._work = work
         self._loop_end = self._end_with_loop()
-        _run_at_once(anext(self._loop_end))
+        _run_at_once(anext(self._loop_end))  # the first step registers it with the loop
         host_trio()
 
     async def _end_with_loop(self) -> AsyncGenerator[None]:
@@ -67,6 +73,8 @@ class AsyncioCaller(JobCaller):
                 raise CutOff("Ctrl-C has interrupted the job") from error
             raise
         except (asyncio.CancelledError, KeyboardInterrupt, SystemExit, BaseExceptionGroup) as error:
+            # The program has ended the task.  That is a shutdown if the work stops soon, and
+            # otherwise a failure of the job.
             with trio.move_on_after(CLOSE_SECONDS):
                 await self._work.stopping.wait()
                 raise CutOff("the program has interrupted the job's task") from error
@@ -85,9 +93,9 @@ class AsyncioCaller(JobCaller):
         if not is_paused(self.loop):
             return cancel(msg)
         if not self._work.closing.is_set():
-            self._has_shut_down = True
+            self._has_begun_shutdown = True
             self._work.shut_down()
-        elif not self._has_shut_down:  # a signal has interrupted the client's close
+        elif not self._has_begun_shutdown:  # a signal has interrupted the client's close
             self._work.cut_off()
         return False
 

@@ -4,6 +4,13 @@ If the loop runs inside Trio (trio-asyncio), they are tasks of that Trio.  Other
 guest (`trio.lowlevel.start_guest_run`), which starts with the first task and ends with the last.  A
 thread has one Trio but may have many loops, one after the other: the running loop executes Trio's
 steps.
+
+`in_trio` is the way from asyncio to Trio.  It gives a function to a pool of Trio tasks, and returns
+an `Answer`, which is the future of its outcome.  `in_loop` is the way back, on which Trio runs the
+program's own code, such as a job.  Both pass cancellations on.
+
+A loop may stop while Trio still has work for it.  It is then *paused*: it may run again, as between
+two tests, or it may be closed, in which case its answers are *abandoned*.
 """
 
 import asyncio
@@ -26,13 +33,13 @@ from trioetcd.process.interrupts import Undisturbed
 from trioetcd.process.trio_internals import UntestedTrio, bypass_gevent, forget_run
 
 
-def in_trio[T](function: Callable[[], Awaitable[T]], on_loss: Callable[[], object]) -> Answer[T]:
+def in_trio[T](function: Callable[[], Awaitable[T]], on_abandon: Callable[[], object]) -> Answer[T]:
     """Run an async function in a Trio task, called from asyncio.
 
-    If the loop is closed before the task has ended, `on_loss` is called and the task is cancelled
-    as soon as another loop of the thread needs Trio.
+    If the loop is closed before the task has ended, `on_abandon` is called and the task is
+    cancelled as soon as another loop of the thread needs Trio.
     """
-    answer: Answer[T] = Answer(asyncio.get_running_loop(), on_loss)
+    answer: Answer[T] = Answer(asyncio.get_running_loop(), on_abandon)
     answer.function = function
     with Undisturbed():
         if not has_trio():
@@ -53,7 +60,7 @@ def has_trio() -> bool:
     """
     if not trio.lowlevel.in_trio_run():
         return False
-    if (guest := _guest.get()) is None or guest.process_flag[0]:
+    if (guest := _guest.get()) is None or guest.process_flag[0]:  # which is 0 in a forked child
         return True
     forget_run()
     return False
@@ -78,7 +85,7 @@ async def in_loop[T](
     """
     ended, body = trio.Event(), TaskBody(loop, None)
     body.enter(lease)
-    tasks: list[asyncio.Future[T]] = []
+    tasks: list[asyncio.Future[T]] = []  # gets the one task, once the loop has run `begin`
 
     async def run() -> T:
         return await function()  # in the task, which also catches what the call itself raises
@@ -106,10 +113,11 @@ async def in_loop[T](
     try:
         await ended.wait()
     except trio.Cancelled:
-        body.lose()
+        body.lose()  # cancels the task, and does so again if the task goes on working
         if not is_paused(loop):
             with trio.CancelScope(shield=True):
                 await ended.wait()
+        # Trio's cancellation propagates unless the function has returned undisturbed.
         if (
             body.was_interrupted
             or not ended.is_set()
@@ -136,15 +144,18 @@ class Answer[T](asyncio.Future[T], PooledCall):
     """A future for the outcome of a function that runs in Trio.
 
     Cancelling it cancels the function; it counts as cancelled only when the function has ended.
+    `PooledCall` is Trio's side.  It has the `function`, sets `_is_cancelled` in `cancel_in_trio`,
+    and reports the outcome through one of the methods from `on_result` to `on_trio_exit`.
     """
 
-    guest: Guest | None = None  # that runs for it
-    on_loop_end: Callable[[], object] | None = None  # if `asyncio.run` cancels it while ending
+    guest: Guest | None = None  # whose run stays alive for this answer
+    # Called if the answer is cancelled while its loop is paused, as at the end of `asyncio.run`.
+    on_loop_end: Callable[[], object] | None = None
     _message: object = None  # of the cancellation; anyio recognizes its own by that
 
-    def __init__(self, loop: asyncio.AbstractEventLoop, on_loss: Callable[[], object]) -> None:
+    def __init__(self, loop: asyncio.AbstractEventLoop, on_abandon: Callable[[], object]) -> None:
         super().__init__(loop=loop)
-        self.on_loss = on_loss
+        self.on_abandon = on_abandon
 
     def cancelling(self) -> bool:
         """Whether it has been asked to end, like `Task.cancelling`."""
@@ -187,17 +198,22 @@ class Answer[T](asyncio.Future[T], PooledCall):
 
 
 class Guest:
-    """A guest run of Trio in a thread, shared by the asyncio loops of that thread."""
+    """A guest run of Trio in a thread, shared by the asyncio loops of that thread.
+
+    Trio hands over one *step* at a time, which is a function that runs its ready tasks.  The step
+    is scheduled on every known loop, and the first loop that runs takes it.  While Trio is idle,
+    there is no step, and a helper thread waits for Trio's events.
+    """
 
     def __init__(self) -> None:
         self._answers = set[Answer[Any]]()  # of running tasks
         self.process_flag = forks.process_flag()
-        self._is_unneeded = False
+        self._is_unneeded = False  # the last answer has ended, so the run ends too
         self._context = Context()  # of the steps, which would otherwise pass on a caller's
         self._has_answered = False  # in the latest step
         self._task_ended = trio.lowlevel.ParkingLot()  # where the main task waits
         self._step: Callable[[], object] | None = None  # Trio's next step
-        # Loops that have that step scheduled.
+        # All known loops, and whether each has a call of `_run_step` pending.
         self._is_scheduled: dict[asyncio.AbstractEventLoop, bool] = {}
 
     def begin(self) -> None:
@@ -261,7 +277,7 @@ class Guest:
             del self._is_scheduled[loop]
         for answer in self._answers:
             if answer.get_loop().is_closed():
-                answer.on_loss()
+                answer.on_abandon()
                 answer.cancel()
 
     def _ended(self, how: Any) -> None:
@@ -322,9 +338,8 @@ class Guest:
 
 _pool = trio.lowlevel.RunVar[TaskPool | None]("pool", None)
 _guest = trio.lowlevel.RunVar[Guest | None]("guest", None)
-_running_guests = set[
-    Guest
-]()  # referenced here, or Python would finalize a run whose thread has ended
+# Without these references, Python would finalize a run whose thread has ended.
+_running_guests = set[Guest]()
 
 
 def _after_fork() -> None:

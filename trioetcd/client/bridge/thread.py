@@ -1,4 +1,25 @@
-"""Trio on a thread of its own, for code that blocks."""
+"""Trio on a thread of its own, for code that blocks.
+
+    Loop       The thread.  It runs Trio, with a client or an embedded member open in it.
+    Portal     The way into a loop for other threads.  It applies the caller's *limits*: the
+               timeouts, locks and jobs around the call, which may cancel or refuse it.
+    Call       One function that Trio runs while the calling thread waits.
+    Callback   A function of the program that a call sends back to the waiting thread.
+
+A loop also knows its client's *blocks*, which are the open `with` statements, such as locks, and
+its *works*, such as queue workers.  `Loop.stop` takes it through these phases:
+
+    draining    The works claim nothing more, and their functions get their grace period.  Calls
+                and blocks continue, because those functions may need them.
+    ending      All works are cut off, and all calls and blocks are cancelled (`is_ending`).
+    lingering   Only if functions are still running, since a thread cannot be cancelled.  `stop`
+                returns and calls are refused, but Trio keeps the claims alive (`is_lingering`).
+    ended       Trio has ended, and the loop has left `_running`.
+
+A signal handler can raise at any line of a calling thread, even before an `__exit__` begins.  So
+the loop does not rely on that thread.  `_review` regularly ends the blocks whose statements are
+over, and completes a stop that was interrupted or never called.
+"""
 
 import atexit
 import threading
@@ -54,7 +75,7 @@ def new_mailbox() -> Mailbox[Any]:
 
 
 class LoopEnded(RuntimeError):
-    """A call came after the end of its loop, whose `ended` is the message."""
+    """A call came after the end of its loop, whose `ended_message` is the message."""
 
 
 class Loop[T]:
@@ -62,16 +83,17 @@ class Loop[T]:
 
     def __init__(self, manager: AbstractAsyncContextManager[T], *, ended: str = ENDED) -> None:
         self.value: T  # what the manager returned
-        self.token = EntryQueue()
+        self.token = EntryQueue()  # serves as Trio's token: any thread may `run_sync_soon`
         self.nursery: trio.Nursery  # runs the calls and blocks of other threads
         self.pool = TaskPool(lambda work: self.nursery.start_soon(work))
-        # A function for each open block, which ends it if it is due, or if the argument is true.
+        # A function for each open block.  It gets `is_ending`, and ends the block if that is true,
+        # or if the block's statement is over.
         self.blocks = set[Callable[[bool], None]]()
         self.statement = Statement()  # whose end stops the loop
         self.is_ending = False  # all calls and blocks have been cancelled
         self.process_flag = forks.process_flag()
         self.has_member = False  # the manager runs a server, which other loops may need
-        self.ended = ended  # the message for calls after the end
+        self.ended_message = ended  # for calls after the end
         self._manager = manager
         self._starting = gevent_support.native("allocate_lock")()  # held until Trio is ready
         self._is_ready = self._is_stopping = False
@@ -104,7 +126,7 @@ class Loop[T]:
         try:
             self._starting.acquire()
             self._thread.start()
-            self._starting.acquire()
+            self._starting.acquire()  # waits until `_report_ready` has released it
         except BaseException:
             self.cancel()
             raise
@@ -123,8 +145,8 @@ class Loop[T]:
 
     def end_as_garbage(self) -> None:
         """Like `cancel`.  Only a finalizer can still make a call, and it is told why that fails."""
-        if self.ended == ENDED and not self._is_stopping:
-            self.ended = COLLECTED
+        if self.ended_message == ENDED and not self._is_stopping:
+            self.ended_message = COLLECTED
         self.cancel()
 
     def begin_drain(self) -> None:
@@ -266,7 +288,7 @@ class Portal:
             if self.loop.is_lingering:
                 raise trio.RunFinishedError
             how = call.run()
-            if how is None:
+            if how is None:  # a limit has cancelled the call, and raises its own error
                 limits.check(around)
                 raise TimeoutError("the call has taken too long")
             result: T = how.unwrap()
@@ -274,7 +296,7 @@ class Portal:
         except trio.RunFinishedError:
             if is_exiting.is_set() and threading.current_thread().daemon:
                 threading.Event().wait()  # the interpreter ends it here, without a traceback
-            raise LoopEnded(self.loop.ended) from None
+            raise LoopEnded(self.loop.ended_message) from None
         finally:
             limits.end(call, around)
 
@@ -341,7 +363,10 @@ class Callback:
         self._has_run.set()
 
     async def result(self) -> Any:
-        """In Trio.  A cancellation does not wait for the function, which may call `close`."""
+        """In Trio.  A cancellation does not wait for the function, which may call `close`.
+
+        If the call has ended before its thread has run the function, the function runs here.
+        """
         await self._has_run.wait()
         how, self.outcome = self.outcome, None
         return self._function() if how is None else how.unwrap()
@@ -354,8 +379,8 @@ class Call(PooledCall):
     """
 
     _has_begun = _has_ended = False
-    _asked: Callback | None = None  # the latest
-    _awaited: tuple[Callback, ...] = ()
+    _latest_callback: Callback | None = None
+    _awaited_callbacks: tuple[Callback, ...] = ()  # for whose results Trio's tasks are waiting
 
     def __init__(
         self, loop: Loop[Any], function: Callable[[], Awaitable[Any]], seconds: float
@@ -385,8 +410,9 @@ class Call(PooledCall):
                 while self._next_callback() is not None:
                     pass
             raise
-        if self._asked is not None and isinstance(self._asked.outcome, outcome.Error):
-            return self._asked.outcome  # the call has ended without it
+        latest = self._latest_callback
+        if latest is not None and isinstance(latest.outcome, outcome.Error):
+            return latest.outcome  # the call has ended before Trio took this error
         return self._outcome
 
     def _next_callback(self) -> Callback | None:
@@ -432,7 +458,7 @@ class Call(PooledCall):
 
     def _end(self, how: outcome.Outcome[Any] | None) -> None:
         self._outcome, self._has_ended = how, True
-        for callback in self._awaited:
+        for callback in self._awaited_callbacks:
             callback.release()
         for _ in range(2):  # one more for `run`, if Ctrl-C comes as it takes the first
             self._callbacks.put(None)
@@ -444,10 +470,12 @@ class Call(PooledCall):
         """
         if self._has_ended:
             return function(*arguments)
-        callback = self._asked = Callback(partial(function, *arguments), self._loop)
-        self._awaited += (callback,)
+        callback = self._latest_callback = Callback(partial(function, *arguments), self._loop)
+        self._awaited_callbacks += (callback,)
         self._callbacks.put(callback)
         try:
             return await callback.result()
         finally:
-            self._awaited = tuple(one for one in self._awaited if one is not callback)
+            self._awaited_callbacks = tuple(
+                one for one in self._awaited_callbacks if one is not callback
+            )

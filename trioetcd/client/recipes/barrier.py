@@ -7,6 +7,14 @@ The keys are those of etcd's recipes, so programs in other languages can take pa
     NAME/ready           written to begin a round, to which all older participants belong
     NAME/arrived/LEASE   keeps a delayed request from adding a participant again (not in Go)
 
+A participant of a double barrier creates its key, whose revision is its *token*, and reads the
+older participants.  If they are `count` already, the barrier is full.  If `count - 1` of them have
+arrived since the last write of `ready`, this participant completes a round, and writes `ready`.
+Otherwise it waits for that write, whose revision is when the round *began*.
+
+To leave, each participant but the oldest deletes its key, and waits for the oldest key's deletion.
+The oldest participant waits until its key is the last of the round, and deletes it with `ready`.
+
 Source: etcd client/v3/experimental/recipes/barrier.go, double_barrier.go.
 """
 
@@ -173,7 +181,7 @@ class DoubleBarrier:
             if len(ahead) >= self._count:
                 raise BarrierFull(self._count)
             if began > token:
-                return token, began
+                return token, began  # a younger participant has begun the round
             if sum(one.create_revision > began for one in ahead) < self._count - 1:
                 return token, await self._until_ready(token, deadline)
             state = await self._begin_round(arrival, state.revision, write_deadline)
@@ -187,7 +195,7 @@ class DoubleBarrier:
 
         Raises Compacted.
         """
-        waiters = state.listings[0]
+        waiters = state.listings[0]  # the first result of `_reads`
         if not waiters.more or waiters.count < self._count:
             return waiters
         read = get_prefix(self._waiters, revision=state.revision)
@@ -244,12 +252,12 @@ class DoubleBarrier:
         read = partial(client.range, start, end, order_by="create", max_create_revision=began)
         oldest, newest = partial(read, limit=1), partial(read, limit=1, descending=True)
         while found := await retry_forever(client._endpoints, oldest):
-            if found[0].key != own:
+            if found[0].key != own:  # another participant is the oldest
                 await settle(client, is_own, [delete(own)])
-            elif not found.more:
+            elif not found.more:  # this one is the oldest, and the last
                 await settle(client, is_own, [delete(self._ready), delete(own)])
                 return
-            else:
+            else:  # this one is the oldest, and waits for the others from the newest on
                 found = await retry_forever(client._endpoints, newest)
                 if not found or found[0].key == own:
                     continue

@@ -7,6 +7,13 @@
 It lists the keys once and watches them from there on.  After each broken stream it lists them
 again and reports the differences.  A slow reader of `changes` gets only the last change of each
 key, so a reader makes the cache keep at most one change for each key.
+
+`open_cache` connects a new `Cache` to its client, and runs `_follow` in the background to apply the
+watch's batches.  If that task fails, the block is cancelled and raises the error.  A cache from
+`start` has no block that could get an error, so its task keeps trying instead.
+
+`Settings` is built on a cache.  It waits on `_moved`, and parses the keys again whenever
+`_changed_batches` has grown.
 """
 
 import weakref
@@ -81,13 +88,13 @@ class Cache(Stoppable):
     Invariant: it equals the store at `revision`, as far as the prefix goes.
     """
 
-    def __init__(self, prefix: bytes, look: ReadChanged) -> None:
+    def __init__(self, prefix: bytes, read_changed: ReadChanged) -> None:
         self.prefix = prefix  # The prefix of all keys in the cache.
-        self._read_changed = look
+        self._read_changed = read_changed
         self.revision = 0  # The revision of the store that the cache reflects.
         self._items: dict[bytes, KeyValue] = {}
         self._readers: weakref.WeakSet[_Reader] = weakref.WeakSet()
-        self._moved = trio.lowlevel.ParkingLot()  # tasks that wait for a revision
+        self._moved = trio.lowlevel.ParkingLot()  # woken by each new revision, and at the end
         self._is_closed = False  # the block has ended
         self._has_warned = False  # of a key outside the prefix
         self._lifetime = Lifetime()  # its client's
@@ -210,7 +217,7 @@ class Cache(Stoppable):
             with trio.move_on_after(pause):
                 await self._moved.park()
                 continue
-            await self._poll_revision()
+            await self._poll_revision()  # the pause has passed without a batch
             pause = min(2 * pause, MAX_POLL)
 
     async def _poll_revision(self) -> None:
@@ -227,14 +234,15 @@ class Cache(Stoppable):
                 if self._is_closed:
                     return
                 raise
+            # Without a put since `revision`, an equal count also rules out a deletion.
             if not there.items and there.count == count and revision == self.revision:
                 self.revision = there.revision
                 self._moved.unpark_all()
 
-    async def _cancel_on_change(self, revision: int, look: trio.CancelScope) -> None:
+    async def _cancel_on_change(self, revision: int, poll: trio.CancelScope) -> None:
         while self.revision == revision and not self._is_closed:
             await self._moved.park()
-        look.cancel()
+        poll.cancel()
 
     def changes(self) -> AsyncIterator[Change]:
         """Iterate over the changes from now on, until the cache's block ends.
@@ -417,15 +425,14 @@ async def open_cache(
     start, end = prefix_range(prefix)
     seconds = wait_seconds(wait)
 
-    def look(since: int) -> Awaitable[Listing]:
+    def read_changed(since: int) -> Awaitable[Listing]:
         changed = partial(client.range, start, end, keys_only=True, limit=1, min_mod_revision=since)
         return retry_forever(client._endpoints, changed)
 
-    cache = Cache(to_bytes(prefix), look)
+    cache = Cache(to_bytes(prefix), read_changed)
     cache._client = client
-    watch = CacheWatch(
-        client._endpoints, start, end, None if parent is None else parent._staleness()
-    )
+    inherited_staleness = None if parent is None else parent._staleness()
+    watch = CacheWatch(client._endpoints, start, end, inherited_staleness)
     async with aclosing(watch):
         cache._lifetime, cache._staleness = client._endpoints.lifetime, watch.staleness
         if parent is None:

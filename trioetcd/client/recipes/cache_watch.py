@@ -3,6 +3,11 @@
 A watch that resumes at a revision cannot know whether the store still has the same history: it may
 have been restored or founded again, with the same ids.  The listing follows the confirmation of
 the stream, so a store that is replaced at any later moment breaks that stream.
+
+The watch also measures for how long the cache has been out of touch.  A quiet stream may be dead,
+so after some silence the watch sends *progress requests*, to which the member responds with its
+revision.  If they get no response, the stream is replaced.  The staleness then counts from the last
+sign of life until the next listing.  A member in this process needs no such requests.
 """
 
 from itertools import repeat
@@ -33,8 +38,10 @@ class CacheWatch(Watch):
         wanted = WatchRange(start, end, progress=True, relist=True)
         super().__init__(endpoints, wanted, is_patient=inherited_staleness is not None)
         self._now = trio.lowlevel.current_clock().current_time  # also works in a forked child
+        # None while the watch is in touch.
         self._stale_since: float | None = self._now() - (inherited_staleness or 0.0)
-        self._heard_at: float | None = None  # the last message, if progress requests get responses
+        # The time of this stream's last message.  None until a progress request has got a response.
+        self._heard_at: float | None = None
         self._is_remote = isinstance(endpoints.channels[0], Channel)
         _all.add(self)
 
@@ -57,9 +64,11 @@ class CacheWatch(Watch):
         )
 
     async def _connect(self) -> None:
+        """Have the watch confirmed, and then list.  `Watch._connect` would list first."""
         was_patient = self._is_patient
         await Watching._connect(self)
-        # A member that has just lost its quorum confirms a watch, and cannot list.
+        # A confirmation makes a watch *patient*, so that it waits through any outage.  That must
+        # wait for the listing: a member that has just lost its quorum confirms, and cannot list.
         self._is_patient = was_patient
         try:
             await self._list()
@@ -96,6 +105,7 @@ class CacheWatch(Watch):
         super()._handle(answer)
 
     def _drop(self) -> None:
+        """End the stream, and forget its revision, so that the next stream does not resume."""
         if self._heard_at is not None:
             self._lose_touch(self._now() - self._heard_at)
         self._lose_touch(0.0 if self._stream is None else self._stream.silence)
@@ -103,6 +113,7 @@ class CacheWatch(Watch):
         super()._drop()
 
     def _lose_touch(self, seconds_ago: float) -> None:
+        """Only the first call after a listing counts."""
         if self._stale_since is None:
             self._stale_since = self._now() - seconds_ago
 

@@ -1,4 +1,17 @@
-"""The requests with which one contender joins a line, waits and leaves.  See `line.py`."""
+"""The requests with which one contender for a lock or a semaphore joins a line, waits and leaves.
+
+Each contender creates a key below `NAME/` under its lease, and the keys' create revisions order the
+*line*.  Its `Role` says which keys are its *rivals*, and it holds once fewer than `size` rivals are
+ahead of it.  Rivals that leave it no slot are its *blockers*.  The *conflicts* are the ranges that
+must be empty before it joins, so that a semaphore never has two sizes.
+
+A contender that may wait calls `join` and `wait_for_turn`.  Otherwise it calls `try_once`, which
+joins only if a slot seems free, because a key that is about to leave would make others fail.
+
+A semaphore's first waiter watches all holders, and each other waiter watches the key before its
+own.  When that key gets a slot, it is *marked* by a second put, which tells the waiter that it has
+become the first.  The new holder and the leaving holder both try that, since either may be dead.
+"""
 
 from collections.abc import Callable, Sequence
 from contextlib import suppress
@@ -27,8 +40,8 @@ MAX_COMPARED_HOLDERS = 120  # of the 128 comparisons that etcd allows
 class _Standing(NamedTuple):
     """What a transaction has found in the line."""
 
-    own: KeyValue | None
-    blockers: Sequence[KeyValue]  # see `Role.blockers`
+    own: KeyValue | None  # None if this contender is not in the line
+    blockers: Sequence[KeyValue]  # empty if the rivals leave it a slot
     revision: int
 
 
@@ -75,7 +88,7 @@ class Contender:
                 with trio.CancelScope(deadline=deadline):
                     await self._sleep(wakeup, ahead.revision)
                     continue
-                raise self._refusal(ahead[0])
+                raise self._refusal(ahead[0])  # the deadline has passed
         own = await retry_forever(self._endpoints, lambda: self._kv.get(self.key))
         if own is None:
             raise LeaseLost(self._lease.id, KEY_IS_GONE, self.key)
@@ -89,7 +102,8 @@ class Contender:
         found = await self._join_unless(role.rivals(prefix), value, deadline)
         if found.own is None and not found.blockers:  # a semaphore that is partly in use
             found = await self._join_unless(role.conflicts(prefix), value, deadline)
-        # If this is cut short, the key leaves with its lease.
+        # Several contenders may have joined for the last slot, and the losers leave again.  If that
+        # is cut short, the key leaves with its lease.
         with trio.move_on_after(LEAVE_SECONDS), suppress(TooManyOperations):
             while found.own is not None and found.blockers:
                 found = await self._leave_if_blocked(found)
@@ -168,7 +182,8 @@ class Contender:
     async def _sleep(self, wakeup: Wakeup, seen: int) -> None:
         """Return when the wakeup has happened after revision `seen`, or may have been compacted.
 
-        The watch starts and resumes at a revision that is known already; see `until_deleted`.
+        The watch starts and resumes at a revision that is known already, because Go's etcd may omit
+        a deletion at a watch's first revision after a compaction.
         """
         keys = set(wakeup.keys)
         start, end = (wakeup.keys[0], b"") if len(keys) == 1 else prefix_range(self._prefix)
@@ -186,7 +201,7 @@ class Contender:
 
         A full database refuses the mark.  The waiter then wakes when the holder leaves.
         """
-        if holder.version == 1:
+        if holder.version == 1:  # the mark makes it 2
             with suppress(NoSpace, QuotaExceeded):
                 await settle(
                     self._kv,

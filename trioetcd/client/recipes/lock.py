@@ -2,6 +2,9 @@
 
 A block gets a lease, waits in line (`line.py`), and is cancelled if its key is deleted.  Names and
 order are those of etcd's concurrency package, so programs in other languages can share the locks.
+
+The *line* consists of the keys below `NAME/`, one for each contender, in the order of their
+creation.  A contender's `Role` says how many of which keys may be ahead of it while it holds.
 Source: etcd client/v3/concurrency/mutex.go, election.go, key.go (waitDeletes).
 """
 
@@ -113,9 +116,9 @@ def until(wait: float | timedelta) -> float:
 
 @contextmanager
 def _answered_by(deadline: float) -> Iterator[trio.CancelScope]:
-    with trio.CancelScope(deadline=deadline) as asking:
-        yield asking
-    if asking.cancelled_caught:
+    with trio.CancelScope(deadline=deadline) as time_limit:
+        yield time_limit
+    if time_limit.cancelled_caught:
         raise Unavailable(f"no server has answered for {ANSWER_SECONDS:g} s", maybe_sent=False)
 
 
@@ -129,7 +132,8 @@ class Locks:
         self._kv = kv
         self._leases = leases
         self._nursery = nursery
-        # By holding task and full key prefix; shared with the client's namespaces.
+        # The leases of the held locks, by the task or caller that holds them and the lock's prefix
+        # with its namespace.  All namespaces of a client share this, to detect deadlocks.
         self.held: dict[tuple[object, bytes], list[Lease]] = {}
         self._warned: set[bytes] = set()  # prefixes with a warning
 
@@ -170,18 +174,19 @@ class Locks:
         full_name = self._endpoints.prefix + to_bytes(name)
         holder = asker, full_name + b"/"
         self._refuse_deadlock(asker, prefix, role, deadline)
-        with ExitStack() as span, _answered_by(deadline + ANSWER_SECONDS) as asking:
+        # The span and the time limit concern only the wait, so both are ended before the block.
+        with ExitStack() as span, _answered_by(deadline + ANSWER_SECONDS) as time_limit:
             span.enter_context(self._endpoints.tracer.wait(role.kind, full_name))
             async with self._leases.lease(ttl) as lease:
                 on_answer()
                 contender = Contender(self._kv, prefix, role, lease)
                 warn = partial(self._warn_of, prefix)
                 if trio.current_time() >= deadline:
-                    await contender.try_once(value, asking.deadline, warn)
+                    await contender.try_once(value, time_limit.deadline, warn)
                 else:
-                    await contender.join(value, asking.deadline)
+                    await contender.join(value, time_limit.deadline)
                     await contender.wait_for_turn(deadline, warn)
-                asking.deadline = inf
+                time_limit.deadline = inf
                 span.close()
                 async with self.guard(contender.key, contender.token, lease):
                     own = self.held.setdefault(holder, [])
@@ -196,7 +201,8 @@ class Locks:
     def _refuse_deadlock(self, asker: object, prefix: bytes, role: Role, deadline: float) -> None:
         """Raise RuntimeError if the caller could wait for itself, and not time out first.
 
-        A reader does so whenever a writer has arrived between its two requests.
+        A reader does so whenever a writer has arrived between its two requests.  A wait that ends
+        before the deadline of the held lock's lease is left to time out.
         """
         deadline = min(deadline, trio.current_effective_deadline())
         own = [
@@ -245,7 +251,7 @@ class Locks:
         why = KEY_IS_GONE
         with stop:
             try:
-                await until_deleted(self._endpoints, key, token, token)
+                await until_deleted(self._endpoints, key, created=token, seen=token)
             except Exception as error:
                 why, lease._failure = f"its key cannot be watched: {error}", error
             lease._lose(why)
@@ -322,7 +328,7 @@ class Terms:
         self._ttl = ttl
         self._wait = wait  # seconds for the first contact; 0: as long as any call
         self._has_begun = False  # a server has answered once; later outages are waited out
-        self._failures = 0  # consecutive failures
+        self._failures = 0  # in a row, of campaigns and terms; they lengthen the next pause
         self._what = f"a leadership term of {shown(to_bytes(name))!r}"
         self._blocks = BlockSequence(self._what, locks._nursery)
 

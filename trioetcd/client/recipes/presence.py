@@ -51,12 +51,12 @@ class Presence(Stoppable):
         self._client = client
         self._seen: KeyValue | None = None  # the key as it was last read
         self._revision = 0  # the store's revision at that time
-        self._leases: set[int] = set()  # all that a write has named, also lost ones
+        self._own_leases: set[int] = set()  # all that a write has named, also lost ones
         self._lease: Lease | None = None  # the latest lease
         self._unreleased: list[Lease] = []  # those that have not been revoked, the newest first
-        self._has_begun = False  # the key has been written once
+        self._was_there = False  # the key has been written once
         self._is_patient = is_patient
-        self._is_started = False  # `start` has returned, so no error can reach the program
+        self._is_detached = False  # `start` has returned, so no error can reach the program
         self._refusals = 0  # since the key was last there
         self._is_closed = False
         self._wakeup = trio.CancelScope()  # cancelled to wake the task that keeps the key
@@ -120,6 +120,7 @@ class Presence(Stoppable):
             await self._release_except(())
 
     async def _keep_through_errors(self) -> None:
+        """Each pass has a lease of its own, and lasts until an error, such as the lease's loss."""
         endpoints, pause = self._client._endpoints, 0.0
         while True:
             try:
@@ -136,7 +137,8 @@ class Presence(Stoppable):
                 if not self._tries_again_after(error):
                     raise
                 pause = self._pause_after(error)
-            await self._release_except(self._leases)
+            # A lease that a write has named may still have the key, so it is revoked later.
+            await self._release_except(self._own_leases)
             await trio.sleep(pause)
 
     async def _release_except(self, kept: Container[int]) -> None:
@@ -145,7 +147,12 @@ class Presence(Stoppable):
         await self._client._release(*released)
 
     def _tries_again_after(self, error: Exception) -> bool:
-        if self._is_started or (self._has_begun and isinstance(error, EtcdError)):
+        """Whether to keep trying.  Otherwise the error ends the program's block.
+
+        After `start` there is no such block.  Once the key has been there, no `EtcdError` ends the
+        presence.  Before that, any error does, unless it is an outage and the program gave `wait`.
+        """
+        if self._is_detached or (self._was_there and isinstance(error, EtcdError)):
             return True
         return self._is_patient and self._is_outage(error)
 
@@ -187,7 +194,7 @@ class Presence(Stoppable):
                     await self._release_except({lease.id})
                     continue
                 if self.is_there:
-                    self._has_begun, self.error, self._refusals = True, None, 0
+                    self._was_there, self.error, self._refusals = True, None, 0
                     self._changed.unpark_all()
                 with trio.CancelScope() as self._wakeup:
                     self._apply(await anext(batches))
@@ -197,26 +204,27 @@ class Presence(Stoppable):
 
         Otherwise two programs with the same key would overwrite each other without end.
         """
-        return not self._has_begun or self._seen is None or self._seen.lease_id in self._leases
+        return not self._was_there or self._seen is None or self._seen.lease_id in self._own_leases
 
     async def _write(self, lease: Lease) -> None:
         """Write the key if it is still as last read, else read it.
 
-        Only the first write is repeated here.  Later failures set `error`, and `_keep` retries.
+        Only the first write is repeated here.  Later writes have a deadline in the past, so their
+        failures set `error`, and `_keep` retries.
         If the write is refused, for example because the store is full, key and lease stay.
         """
         value, seen = self.value, self._seen
-        self._leases.add(lease.id)
+        self._own_leases.add(lease.id)
         try:
             done, _ = await settle(
                 self._client,
                 when=[key(self.key).mod_revision == (0 if seen is None else seen.mod_revision)],
                 then=[put(self.key, value, lease=lease), get(self.key)],
                 otherwise=[get(self.key)],
-                deadline=-inf if self._has_begun else call_deadline(self._client),
+                deadline=-inf if self._was_there else call_deadline(self._client),
             )
         except EtcdError as error:
-            if not self._has_begun or isinstance(error, LeaseNotFound):
+            if not self._was_there or isinstance(error, LeaseNotFound):
                 raise
             with trio.CancelScope() as self._wakeup:
                 await trio.sleep(self._pause_after(error))
@@ -270,7 +278,7 @@ async def open_presence(
                 await presence._wait_for_first_attempt(purpose)
             else:
                 await presence.wait_there()
-            presence._is_started = is_lasting.get()
+            presence._is_detached = is_lasting.get()
             yield presence
         finally:
             presence._close()

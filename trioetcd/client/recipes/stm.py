@@ -172,7 +172,7 @@ class STM:
             for name, one in zip(names, fetched, strict=True)
         }
 
-    def _beaten_to(self, changed: dict[bytes, Listing]) -> bytes:
+    def _conflicting_key(self, changed: dict[bytes, Listing]) -> bytes:
         """The key of a conflict: the first that changed since it was read, or one written."""
         names = (name for name, found in changed.items() if found.items != self._read[name].items)
         return next(names, None) or next(iter(self._written), b"")
@@ -207,15 +207,15 @@ class RetryOrder:
     async def at(self, key: bytes) -> AsyncIterator[bool]:
         """Wait for the key's lock, with a limit, since an STM may run inside another.
 
-        Yields whether another task was waiting.
+        Yields whether another task had the lock.
         """
         lock = self._locks.setdefault(key, trio.Semaphore(1))
-        is_late, is_ours = not lock.value, False
+        was_taken, is_ours = not lock.value, False
         with trio.move_on_after(LOCK_WAIT_SECONDS):
             await lock.acquire()
             is_ours = True
         try:
-            yield is_late
+            yield was_taken
         finally:
             if is_ours:
                 lock.release()
@@ -262,9 +262,11 @@ async def run_stm[T](
             if changed is None:
                 return result
             known = changed
-            if attempt:  # a conflict with another client: a random pause spreads the attempts
+            # After its first conflict, the call waits for its turn among this client's tasks, and
+            # keeps that turn.  Later conflicts are with other clients, and get a random pause.
+            if attempt:
                 longest = min(FIRST_PAUSE * 2 ** min(attempt, 30), MAX_PAUSE)
                 await trio.sleep(rng.uniform(0, longest))
-            elif await stack.enter_async_context(retry_order.at(stm._beaten_to(changed))):
-                known = {}  # outdated after the pause
+            elif await stack.enter_async_context(retry_order.at(stm._conflicting_key(changed))):
+                known = {}  # outdated after the wait
     raise Conflict(attempts)

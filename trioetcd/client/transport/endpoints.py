@@ -1,6 +1,17 @@
 """Gives calls in turn to the endpoints that serve, and repeats calls that failed.
 
 Reads are repeated at another server; writes only if no server can have seen them.
+
+After a failed attempt of a unary call, the first of these rules that applies decides:
+
+1. A learner has refused the call.  It goes to another member at once.
+2. The member has no leader.  The call goes to the next member at once, for up to two rounds.
+3. The token was refused, or is missing.  The call logs in, or pauses and tries the token again.
+4. Any other failure counts in `_RetryState`.  The call tries each endpoint once in a *round*, and
+   pauses between rounds, until the error forbids a repetition or the limits of `Retry` are reached.
+
+A namespace, another timeout and a single endpoint are shallow copies of one `Endpoints` (`view` and
+`only`), so they share its connections, their health, and the login.
 Source: etcd client/v3/retry_interceptor.go, retry.go.
 """
 
@@ -110,8 +121,8 @@ class Endpoints:
         self.prefix = b""  # of the namespace
         self.lifetime = Lifetime()
         self.closed = trio.Event()  # set by `close`
-        # In a call's first round, each member has a turn to refuse at once if it has no leader.
-        self._turns_per_round = len(channels) if len(channels) > 1 else 0
+        # The attempts in one round of "no leader" refusals.  A sole endpoint gets no such rounds.
+        self._no_leader_round = len(channels) if len(channels) > 1 else 0
         self.retry = retry
         self.rng = rng
         self.streams_ranges = True  # until a server reports that it lacks RangeStream
@@ -136,7 +147,7 @@ class Endpoints:
         if not found:
             raise ValueError(f"not an endpoint of this client: {without_password(url)}")
         only = copy(self)
-        only.endpoints, only.prefix, only._turns_per_round = found[:1], b"", 0
+        only.endpoints, only.prefix, only._no_leader_round = found[:1], b"", 0
         return only
 
     def close(self) -> None:
@@ -295,7 +306,9 @@ class Endpoints:
 
         If authentication was enabled after the last login, the call had the certificate's user.
         """
-        if self._credentials is None or not (token := await self._credentials.renew(self._ask, ())):
+        if self._credentials is None:
+            raise denial
+        if not (token := await self._credentials.renew(self._send_login, stale=())):
             raise denial
         return token
 
@@ -328,10 +341,10 @@ class Endpoints:
                     await operation.prepare_retry(error)
         raise CallTimeout(maybe_sent=operation.maybe_sent) from failure
 
-    async def _ask[A: Message](
+    async def _send_login[A: Message](
         self, path: str, request: bytes, kind: Kind[A], metadata: Headers
     ) -> A:
-        return await self.call(path, request, kind, LOCAL, metadata)
+        return await self.call(path, request, kind, LOCAL, given=metadata)
 
     # -- Streams, and tokens
 
@@ -357,7 +370,7 @@ class Endpoints:
         """Header fields for a streaming call."""
         if self._credentials is None:
             return ()
-        return await self._credentials.metadata(self._ask)
+        return await self._credentials.metadata(self._send_login)
 
     def token_refusals(self, *, is_patient: bool = False) -> TokenRefusals:
         """The state for `next_token`.  A call without a timeout tries for `Retry.seconds`."""
@@ -377,7 +390,7 @@ class Endpoints:
         if step is Step.PAUSE:
             await trio.sleep(self.retry._pause(refusals.pauses - 1, self.rng))
         elif self._credentials is not None:
-            return await self._credentials.renew(self._ask, refused)
+            return await self._credentials.renew(self._send_login, refused)
         return refused
 
     async def open_stream(
@@ -447,15 +460,16 @@ class _UnaryCall[A: Message]:
         self._renews_token = given is None
         needs_login = given is None and endpoints._credentials is not None
         self._metadata = None if needs_login else given or ()  # None until the login has succeeded
-        # While it is positive, attempts have the `hasleader` header.
-        self._quick_turns = 0 if call_kind is LOCAL else endpoints._turns_per_round
+        # With N endpoints, each "no leader" lowers it by one, from N down to 1 - N.  While it is
+        # positive, attempts have the `hasleader` header.  The round after that waits for a leader.
+        self._no_leader_countdown = 0 if call_kind is LOCAL else endpoints._no_leader_round
         self._retries: _RetryState | None = None  # its time runs from the first failure that counts
 
     async def attempt(self) -> A:
         endpoints = self._endpoints
         if self._metadata is None:
             self._metadata = await endpoints.metadata()
-        fields = HAS_LEADER + self._metadata if self._quick_turns > 0 else self._metadata
+        fields = HAS_LEADER + self._metadata if self._no_leader_countdown > 0 else self._metadata
         try:
             endpoint = endpoints._ready_endpoint() or await endpoints._first_reached()
             channel = endpoint.channel
@@ -475,10 +489,9 @@ class _UnaryCall[A: Message]:
             raise error
         if endpoints.passes_over(error):
             return
-        # The count falls below zero in the second round, whose turns wait.
-        has_turns_left = self._quick_turns > 1 - endpoints._turns_per_round
+        has_turns_left = self._no_leader_countdown > 1 - endpoints._no_leader_round
         if isinstance(error, NoLeader) and has_turns_left:
-            self._quick_turns -= 1
+            self._no_leader_countdown -= 1
             return
         self._retries = self._retries or _RetryState(endpoints, self._call_kind is WRITE)
         if self._renews_token and isinstance(error, STALE):
@@ -511,31 +524,34 @@ class _RetryState:
         self._endpoints = endpoints
         self._is_write = is_write
         self._tries = 0  # failed attempts since the last new token
-        self._unseen = 0  # of these, the last ones that no server has processed
-        self._damaged = 0  # or the last ones that met a damaged member, or a full one
+        self._unseen_in_a_row = 0  # attempts that no server has processed
+        self._damaged_in_a_row = 0  # counted attempts that met a damaged member, or a full one
         self._refusals = endpoints.token_refusals()
         self._until = trio.current_time() + endpoints.retry.seconds
 
     async def next_try(self, error: EtcdError) -> None:
         """Wait until the next attempt; raises `error` if there is none."""
-        places, retry = len(self._endpoints.channels), self._endpoints.retry
-        self._unseen = self._unseen + 1 if isinstance(error, Unseen) else 0
-        if self._unseen % TRIES:
-            return  # at once
-        round_, place = divmod(self._tries, places)
+        endpoint_count, retry = len(self._endpoints.channels), self._endpoints.retry
+        self._unseen_in_a_row = self._unseen_in_a_row + 1 if isinstance(error, Unseen) else 0
+        if self._unseen_in_a_row % TRIES:
+            return  # such an attempt is repeated at once, and only one in `TRIES` counts as failed
+        round_, turn = divmod(self._tries, endpoint_count)
         self._tries += 1
-        if self._tries == places * retry.rounds or not classify(error).may_repeat(self._is_write):
+        is_last = self._tries == endpoint_count * retry.rounds
+        if is_last or not classify(error).may_repeat(self._is_write):
             raise error
         if self._is_write and isinstance(error, NoLeader):  # every member has had its turns
             raise error
-        self._damaged = self._damaged + 1 if isinstance(error, MEMBER_REFUSALS) else 0
-        if trio.current_time() >= self._until or self._damaged == places * DAMAGED_ROUNDS:
+        is_damaged = isinstance(error, MEMBER_REFUSALS)
+        self._damaged_in_a_row = self._damaged_in_a_row + 1 if is_damaged else 0
+        are_all_damaged = self._damaged_in_a_row == endpoint_count * DAMAGED_ROUNDS
+        if trio.current_time() >= self._until or are_all_damaged:
             raise error
-        if place == places - 1:
+        if turn == endpoint_count - 1:
             await trio.sleep(retry._pause(round_, self._endpoints.rng))
 
     async def next_token(self, error: EtcdError, refused: Headers) -> Headers:
-        """See `Endpoints.next_token`."""
+        """The header fields for the attempt after a refused token.  The rounds begin again."""
         self._tries = 0
         return await self._endpoints.next_token(self._refusals, error, refused)
 

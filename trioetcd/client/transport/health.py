@@ -103,8 +103,8 @@ class Health:
         self._latency = inf  # of the last probe; inf if it is overdue
         self._is_silent = False  # it does not even answer from its own state
         self._late_at = -inf  # the last response to a probe that came, but came late
-        self._reconnected_at = -inf
-        self._reconnect_pause = 0.0
+        self._reconnected_at = -inf  # the last trial connection, whether or not it has served
+        self._reconnect_pause = 0.0  # from then until the next one
 
     @property
     def is_serving(self) -> bool:
@@ -117,7 +117,7 @@ class Health:
         if not self.requests:
             self._asked_at = now
         self.requests += 1
-        if self.reason:
+        if self.reason:  # it does not serve, and a probe may show that it has recovered
             self.want_probe(now)
 
     def answered(self, now: float, is_progress: bool) -> None:
@@ -160,12 +160,14 @@ class Health:
         if self.streams:
             due = min(due, self._without_news(self._streamed_at) + QUIET_SECONDS)
         if due < inf and not self.is_serving:
-            due = self._judged_at
+            due = self._judged_at  # at once, apart from the pause
+        # The pause between two probes grows to a quarter of the time that the trouble has lasted.
         least, most = REPEAT_SECONDS
         pause = min(max((self._probed_at - self._troubled_since) / 4, least), most)
         return max(due, self._probed_at + pause)
 
     def _without_news(self, since: float) -> float:
+        """Since when a wait that began at `since` has seen neither progress nor a probe."""
         return max(since, self._progress_at, self._probed_at)
 
     def probe_sent(self, now: float) -> None:
@@ -238,7 +240,14 @@ class Health:
         return has_lasted and any(one.is_serving and self.is_outdone_by(one, now) for one in others)
 
     def remedy(self, now: float, others: Iterable[Health]) -> Remedy:
-        """Decide after each result of a probe.  RECONNECT begins the pause before the next one."""
+        """Decide after each result of a probe.  The first case that applies counts.
+
+        1. Another endpoint does better, so reads move there.  Writes end too if this endpoint is
+           stalled, or has refused probes for a while.
+        2. The probe was given up, so reads end although they have nowhere better to go.
+        3. No other endpoint serves, and this one is worse than slow.  A second connection is tried,
+           with a growing pause between two tries.
+        """
         if self.condition in (Condition.SERVING, Condition.UNREACHABLE):
             return Remedy.WAIT  # a connection that breaks ends its calls itself
         age, serving = now - self._troubled_since, [one for one in others if one.is_serving]

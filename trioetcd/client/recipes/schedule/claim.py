@@ -1,4 +1,14 @@
-"""The transactions of one run: its claim, and then its end or the withdrawal of the claim."""
+"""The transactions of one run: its claim, and then its end or the withdrawal of the claim.
+
+Two keys make a claim.  `NAME/last` has the latest period that was claimed, so that none runs twice.
+`NAME/running` exists under the worker's lease, so that runs do not overlap.  `finish` deletes it,
+and stores the outcome.  `withdraw` restores the earlier state if the run will not begin.
+
+The claim also changes the *meta* keys below `NAME/~meta/`, which are for operators.  It adds a
+record of the run, deletes the oldest records, and clears the flag of `run_now`.  If a quota refuses
+that, the job still has to run.  The claim is then *unrecorded*, and deletes meta keys to make
+space.  The next recorded claim makes up the missing record from `NAME/last`.
+"""
 
 from contextlib import suppress
 from dataclasses import replace
@@ -26,8 +36,8 @@ NO_SPACE_FOR_ERROR = "(the error exceeds the quota)"
 class Claim:
     """A worker's claim on a run, which succeeds only if the schedule is still in `state`.
 
-    The claim moves `NAME/last` from `before` to the period `due`.  For a run that was only
-    requested, the period stays the same.
+    The claim moves `NAME/last` from `before` to `last_period`, in milliseconds since 1970.  For a
+    run that was only requested, the period stays the same.  `missed` counts the skipped periods.
     """
 
     def __init__(
@@ -53,7 +63,7 @@ class Claim:
         self._keys = state.keys
         self._last = LastPeriod(last_period, finished=False, claim=f"{lease.id:x}")
         self._record_key = b""  # empty if the run is not recorded
-        self._records_success = True
+        self._records_success = True  # false if a quota has left no space for the time of a success
         self._meta_changes: dict[bytes, bytes | None] = {}  # None deletes a key
         self._prepare_meta_changes()
 
@@ -65,10 +75,11 @@ class Claim:
             if previous.outcome == SUCCEEDED:
                 changes[keys.success] = encode(Timestamp(previous.due))
         numbers = self._state.run_numbers()
-        for number in numbers[: len(records) - KEPT_RUNS]:
+        kept = KEPT_RUNS - len(records)  # of the old records
+        for number in numbers[:-kept]:
             changes[keys.run(number)] = None
         for number, record in enumerate(records, start=max(numbers, default=0) + 1):
-            self._record_key = keys.run(number)
+            self._record_key = keys.run(number)  # the last record is this run's
             changes[self._record_key] = encode(record)
         if self.record.is_requested:
             changes[keys.requested] = CLEARED
@@ -84,10 +95,11 @@ class Claim:
     async def _acquire_unrecorded(self, refusal: QuotaExceeded) -> bool:
         """Claim without a record, and delete as few other records as the quota requires."""
         keys = self._keys
-        self._last, self._record_key, self.can_withdraw = self._last._replace(claim=""), b"", False
+        self._last = self._last._replace(claim="")
+        self._record_key, self.can_withdraw = b"", False
         runs = [keys.run(number) for number in self._state.run_numbers()]
         meta = [*runs, keys.times, keys.first_due, keys.success, keys.requested]
-        if not self._state.is_set(keys.paused):
+        if not self._state.is_set(keys.paused):  # deleting the flag must not end a pause
             meta.append(keys.paused)
         for deleted in ([], runs, meta, [*meta, DIRECTORY + keys.name]):
             writes = [delete(name) for name in deleted]
@@ -102,6 +114,7 @@ class Claim:
         raise refusal
 
     async def _write_claim(self, running_value: bytes, writes: list[Operation]) -> bool:
+        """Whether `NAME/running` has our lease afterwards, from this copy or an earlier one."""
         keys = self._keys
         compared = [keys.last, keys.running, keys.paused, keys.requested]
         done, _ = await settle(

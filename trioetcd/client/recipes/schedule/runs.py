@@ -6,7 +6,17 @@
 `NAME/last` records the last period that was claimed, and only ever moves forward.  A worker claims
 a period in one transaction, before the job begins, so no period is run twice.  `NAME/running`
 exists under that worker's lease, and keeps the next run from overlapping.  Clocks only decide when
-a worker tries.  `state.py` describes the other keys, which let operators see and steer it.
+a worker tries.  The keys below `NAME/~meta/` let operators see the runs, pause the schedule, and
+*request* an extra run.
+
+Entering an item of the loop repeats two steps until this worker has a claim:
+
+1. `_wait_until_due` reads all keys, and waits until a period is *open* or a run is requested, and
+   no other run is in progress.  A period is open if it is unclaimed and the schedule is not paused.
+2. `_try_to_claim` gets a lease, and writes the claim provided that the keys are unchanged.
+
+A claim whose run will not begin, for example after a cancellation, is *withdrawn*, so that another
+worker can run the period.  Integer times are in milliseconds since 1970, and floats in seconds.
 """
 
 import os
@@ -82,6 +92,7 @@ LONG_RUN_PERIODS = 3  # that begin during a run before it is logged
 LONG_RUN_SECONDS = 1.0  # for which a run may last without being logged, however short the periods
 
 # Makes a context manager around the wait for a run, through which the caller can end that wait.
+# That of `run_on_schedule` raises an exception if its job has been stopped or has paused.
 type Waiting = Callable[[], AbstractContextManager[object]]
 
 
@@ -138,7 +149,7 @@ class Schedule:
         # A new cron schedule skips the times before this one; an interval begins at once.
         self._not_before = None if cron is None else self._now()
         self._has_begun = False  # a server has answered once; later outages are waited out
-        self._has_time_limit = False  # which reports long runs by itself
+        self._has_time_limit = False  # set by `run_on_schedule`, whose limit reports long runs
         self._has_published_times = False
         self._has_warned_of_records = False
         self._blocks = BlockSequence(f"a run of {self._name!r}", client._nursery)
@@ -187,10 +198,10 @@ class Schedule:
         async def report() -> None:
             with ended:
                 await trio.sleep(LONG_RUN_SECONDS)
-                late = started
+                late_ms = started_ms
                 for _ in range(LONG_RUN_PERIODS):
-                    late = self._timetable.following(late)
-                await trio.sleep_until(began + (late - started) / MILLISECONDS)
+                    late_ms = self._timetable.following(late_ms)
+                await trio.sleep_until(began + (late_ms - started_ms) / MILLISECONDS)
                 log.warning(
                     "a run of %r is still going after %.0f s, and no worker can start the next run "
                     "until it ends.  If the job can hang, give it timeouts or a `time_limit`",
@@ -198,7 +209,7 @@ class Schedule:
                 )
 
         assert claim.record.started is not None
-        started = round(claim.record.started * MILLISECONDS)
+        started_ms = round(claim.record.started * MILLISECONDS)
         began, ended = trio.current_time(), trio.CancelScope()
         if not self._has_time_limit:
             self._client._nursery.start_soon(report)
@@ -305,7 +316,7 @@ class Schedule:
                 if not lease.is_lost:  # the process may have been paused meanwhile
                     unused = None
                     if is_won and not await self._skip_if_late(claim):
-                        stack.push_async_exit(attempt.pop_all())
+                        stack.push_async_exit(attempt.pop_all())  # the lease lasts for the run
                         return claim
         if unused is not None:
             await _withdraw(unused)
@@ -316,7 +327,7 @@ class Schedule:
         try:
             is_won = await claim.acquire(also=self._times_writes(state))
             if is_won and claim.can_withdraw:
-                with waiting():
+                with waiting():  # raises if a stop or a cancellation has come during the write
                     await trio.lowlevel.checkpoint_if_cancelled()
         except EtcdError, GeneratorExit:
             raise
@@ -327,6 +338,7 @@ class Schedule:
 
     def _new_claim(self, state: ScheduleState, now: int, lease: Lease) -> Claim:
         period = self._timetable.latest(now)
+        # A new schedule counts as done up to the moment before the current period.
         before = state.last_period() or LastPeriod(period - 1, finished=True, has_run=False)
         if self._is_open(state, period):
             due, last_period = period, period

@@ -122,13 +122,17 @@ class ScheduleState:
         """
         if (last := self.last_period()) is None:
             return None
+        # The period of the latest run.  `NAME/last` may instead name a period that was skipped.
         ran = last.due_ms if last.has_run else max(self._recorded_periods(), default=None)
         if ran is None:
             return last.due_ms
         before, after = times.latest(ran), times.following(ran)
         # A requested run of a new schedule stores the moment before the period that it leaves open.
-        if not 1 < after - ran < ran - before:
+        is_moment_before = after - ran <= 1
+        is_nearer_to_next = after - ran < ran - before
+        if is_moment_before or not is_nearer_to_next:
             return last.due_ms
+        # The length of a period with the old times, as far as the records show it.
         old_period = min((ran - due for due in self._recorded_periods() if due < ran), default=inf)
         return max(last.due_ms, after) if after - ran < old_period else last.due_ms
 
