@@ -2,6 +2,17 @@
 
 Any line on the caller's thread may be the last, because of a signal handler.  So the caller only
 records events and waits.  Trio's thread owns the block, and keeps it only while its statement runs.
+
+A block such as a lock is an async context manager of the Trio client, its *manager*:
+
+1. `__enter__` starts a Trio task that enters the manager (`HeldBlock`), and waits for its value.
+2. During the body, the block is a *limit* of the caller: each call to any blocking client first
+   runs `_check`.  If the block is lost, the call under way is cancelled, and later calls raise.
+3. `__exit__` records how the body has ended, and waits until the task has left the manager.  The
+   `BlockState` says how the task leaves, and what the statement then raises.
+
+If `__exit__` never runs, the `Statement` still shows that the `with` statement is over.  Trio's
+thread calls `_review` regularly, which then ends the block.
 """
 
 import sys
@@ -126,12 +137,18 @@ class Block(limits.Limit):
         if self._state.phase is Phase.LOST and self._state.refuses(Activity.WORKING, (), now):
             if self._lease is not None:
                 raise self._lease._loss()
-            self._wait_for_exit()
+            self._wait_for_exit()  # without a lease, only the manager's exit tells the error
             raise self._held.failure or LoopEnded(self._portal.loop.ended_message)
 
     # -- In Trio
 
     async def _start(self, enclosing: tuple[object, ...]) -> Any:
+        """Start the task that holds the block, and return the manager's value or raise its error.
+
+        `enclosing` are the holders of the blocks around this one.  A lock uses them to refuse a
+        caller that would wait for itself.
+        """
+
         def on_entry(value: Any) -> None:
             self._lease = lease_of(value)
             self._state.enter(0 if self._lease is None else self._lease.id)
@@ -148,7 +165,7 @@ class Block(limits.Limit):
             if self._held.failure is not None:  # otherwise `_start` has ended, or is cancelled too
                 settled.set()
 
-        values: list[Any] = []
+        values: list[Any] = []  # gets the manager's value; `settled` reports that, or a failure
         loop, settled, exited = self._portal.loop, trio.Event(), trio.Event()
         asking_task.set(self._holder)
         enclosing_holders.set(enclosing)

@@ -33,7 +33,7 @@ from trioetcd.blocking.reads import with_direct_path
 from trioetcd.blocking.reopening import CopyBlock, Reopened
 from trioetcd.blocking.signatures import blocking_doc, blocking_signature
 from trioetcd.blocking.startable import Startable, StartableBlock
-from trioetcd.blocking.wrapping import blocking, method, proxy_of
+from trioetcd.blocking.wrapping import blocking, blocking_method, proxy_of
 from trioetcd.client import client as trio_client
 from trioetcd.client import opening
 from trioetcd.client.bridge.direct_reads import DIRECT_READS
@@ -55,6 +55,7 @@ from trioetcd.wire.http1.proxy import check_proxy, with_proxy
 from trioetcd.wire.net.network import RealNetwork
 from trioetcd.wire.support.unentered import Usage
 
+# The results of these methods hold nothing in the store, so a forked child can make them again.
 STATELESS_RECIPES = {"queue", "priority_queue", "barrier", "double_barrier", "schedule_control"}
 
 
@@ -73,14 +74,16 @@ class Opened(Proxy):
         """
         self._wrap_value = blocking
         self._view = view
-        self._client: Any = None
+        self._client: Any = None  # the Trio client, in the loop of `_begun`
         self._begin = begin
         self._end = end
-        self._begun: Portal | None = None
-        self._is_closing = self._is_closed = False
+        self._begun: Portal | None = None  # from the latest `begin`, perhaps in the parent process
+        self._is_closing = False  # `close` has begun; jobs may still make calls during their grace
+        self._is_closed = False
 
     @property
     def _portal(self) -> Portal:  # type: ignore[override]
+        """The way to this process's loop.  The first use in each process starts that loop."""
         begun = self._begun
         if begun is None or begun.loop.is_foreign or self._is_closed:
             forks.process_flag()  # which replaces the parent's lock
@@ -98,7 +101,7 @@ class Opened(Proxy):
 
     @property
     def _target(self) -> Any:
-        _ = self._portal
+        _ = self._portal  # which sets `_client`
         return self._client
 
     def namespace(self, prefix: Data) -> Self:
@@ -167,12 +170,12 @@ class Opened(Proxy):
         wait: float | timedelta,
         role: Role = LOCK,
     ) -> Lock:
-        def block(wait: float | timedelta) -> Block:
+        def new_block(wait: float | timedelta) -> Block:
             manager = new_manager(wait)
             manager._mark_used()  # `Lock` is entering it, even if a signal comes first
             return Block(blocking, self._portal, manager)
 
-        return Lock(block, wait, role)
+        return Lock(new_block, wait, role)
 
     def cache(self, prefix: Data, *, wait: float | timedelta = 0) -> Startable[Cache]:
         """`with`: a copy of all keys with this prefix.  See `trioetcd.Client.cache`.
@@ -199,14 +202,14 @@ class Opened(Proxy):
     def _copy(self, prefix: Data, usage: Usage, opened: Callable[[Any, Any], Any]) -> CopyBlock:
         """`opened` gets the Trio client, and in a forked child the parent's cache or settings."""
 
-        def block(parent: Any) -> StartableBlock:
+        def new_block(parent: Any) -> StartableBlock:
             client, what = self._target, f"the copy of {prefix!r}"
             manager = blocks.Startable(
                 what, usage, partial(opened, client, parent), client._lasting
             )
             return StartableBlock(blocking, self._portal, manager)
 
-        return CopyBlock(usage, block)
+        return CopyBlock(usage, new_block)
 
     def watch_callback(
         self,
@@ -260,18 +263,20 @@ class Opened(Proxy):
 
 
 def _client_method(function: Callable[..., Any]) -> Callable[..., Any]:
-    """Like `method`.  A result that holds nothing in the store also works in a forked child."""
-    make = method(function)
+    """Like `blocking_method`, plus an embedded member's fast reads and reopening after a fork."""
+    method = blocking_method(function)
     if function in DIRECT_READS:
-        return with_direct_path(function, make)
+        return with_direct_path(function, method)
+    if function.__name__ not in STATELESS_RECIPES:
+        return method
 
-    @wraps(make)
+    @wraps(method)
     def make_for_any_process(client: Opened, *arguments: Any, **named: Any) -> Reopened:
-        made: Reopened = make(client, *arguments, **named)
-        made._reopen = partial(make, client, *arguments, **named)
-        return made
+        recipe: Reopened = method(client, *arguments, **named)
+        recipe._reopen = partial(method, client, *arguments, **named)
+        return recipe
 
-    return make_for_any_process if function.__name__ in STATELESS_RECIPES else make
+    return make_for_any_process
 
 
 Client: Any = proxy_class(trio_client.Client, Opened, _client_method, blocking_doc)

@@ -1,6 +1,12 @@
 """Calls the functions of background work, such as queue workers, for the blocking client.
 
 The threads are started by the program's own thread, so under gevent they are greenlets of its hub.
+
+Each thread has a *mailbox*, from which it takes one `JobCall` after the other.  Trio puts a call
+into the mailbox of an idle thread, and waits for its end.  A thread cannot be cancelled.  So when
+Trio is cancelled, it only *interrupts* the call, and keeps waiting: the function's calls to any
+client then raise, and `is_lost` is true.  A function that returns without having noticed either
+has done its work, so `ThreadCaller.call` then returns normally.
 """
 
 import inspect
@@ -34,7 +40,7 @@ class JobCall(limits.Limit):
         self.argument = argument
         self.error: Exception | None = None  # the reason why the job does not count as done
         self.ended = trio.Event()
-        self.in_span = job_span.get()
+        self.in_span = job_span.get()  # makes the job's tracing span current on its thread
         self._lease = lease_of(argument)  # a callback has none
         self._lifetime = Lifetime()
         self._interruption: Exception | None = None
@@ -71,7 +77,8 @@ class ThreadCaller(JobCaller):
         self._work: Work
         self._is_closed = False
         self._mailboxes: list[Mailbox[JobCall | None]] = []  # one for each thread; None ends it
-        self._free, self._idle = trio.open_memory_channel[Mailbox[JobCall | None]](inf)
+        # The two ends of a queue that has the mailboxes of the idle threads.
+        self._idle_in, self._idle_out = trio.open_memory_channel[Mailbox[JobCall | None]](inf)
 
     def start_threads(self, work: Work, token: EntryQueue) -> None:
         """Raises RuntimeError if the system cannot start that many threads."""
@@ -121,28 +128,28 @@ class ThreadCaller(JobCaller):
 
     def _add_thread(self, mailbox: Mailbox[JobCall | None]) -> None:
         self._mailboxes.append(mailbox)
-        self._free.send_nowait(mailbox)
+        self._idle_in.send_nowait(mailbox)
         if self._is_closed:
             mailbox.put(None)
 
     async def call(self, argument: Any) -> None:
         call, deadline = JobCall(argument), trio.current_effective_deadline()
-        mailbox = await self._idle.receive()
+        mailbox = await self._idle_out.receive()
         mailbox.put(call)
         try:
             await call.ended.wait()
         except trio.Cancelled:
-            call.interrupt(self._interruption(call._lease, deadline))
+            call.interrupt(self._cause_of_cancellation(call._lease, deadline))
             with trio.CancelScope(shield=True):
                 await call.ended.wait()
             if call.error is not None:
                 raise
         finally:
-            self._free.send_nowait(mailbox)
+            self._idle_in.send_nowait(mailbox)
         if call.error is not None:
             raise call.error
 
-    def _interruption(self, lease: Lease | None, deadline: float) -> Exception:
+    def _cause_of_cancellation(self, lease: Lease | None, deadline: float) -> Exception:
         if trio.current_time() >= deadline:
             return TimeoutError("the job has exceeded its time limit")
         if self._work.is_cut_off or lease is None:

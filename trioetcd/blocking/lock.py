@@ -1,4 +1,10 @@
-"""The blocking client's locks, which also work without `with`."""
+"""The blocking client's locks, which also work without `with`.
+
+Each acquisition enters a new `Block`, which is what a `with` statement of the blocking client uses,
+and `release` exits it.  Threads may share one `Lock`, so it can have several acquisitions, and has
+to find out which of them a caller means.  The thread does not tell, because frameworks move a
+request between threads.  The caller's `contextvars` context and its function's frame do.
+"""
 
 from collections.abc import Callable
 from datetime import timedelta
@@ -57,11 +63,11 @@ class Lock:
 
     def __init__(
         self,
-        block: Callable[[float | timedelta], Block],
+        new_block: Callable[[float | timedelta], Block],
         wait: float | timedelta,
         role: Role = LOCK,
     ) -> None:
-        self._block = block
+        self._new_block = new_block
         self._is_semaphore = role.kind == "semaphore"
         self._is_shared = self._is_semaphore or role == READER
         self._wait = wait
@@ -159,7 +165,7 @@ class Lock:
             raise
 
     def _enter(self, wait: float | timedelta, statement: Statement, *, is_in_with: bool) -> Hold:
-        block, frame = self._block(wait), calling_frame()
+        block, frame = self._new_block(wait), calling_frame()
         hold: Hold = block._enter(statement)
         try:
             self._acquired[block] = _Acquired(frame, block, hold, is_in_with)
@@ -184,15 +190,20 @@ class Lock:
     def _current(self) -> _Acquired:
         """The caller's own acquisition, or else the latest one.
 
+        Among those of other callers, a shared lock prefers the ones from `acquire`, because any
+        thread may release them.
+
         FastAPI resumes a dependency on any thread and in a new context.  Only the generator's frame
         then keeps a request that has lost the lock from releasing it for its successor.
         """
-        acquired = self._unreleased()[::-1]
+        acquired = self._unreleased()[::-1]  # the latest first, so that it wins a tie
         if not acquired:
             raise NotHeld
 
         def closeness(one: _Acquired) -> tuple[bool, ...]:
-            ties = one.ties_to_caller
-            return *ties, self._is_shared and not (one.is_in_with or any(ties))
+            is_of_context, is_of_function = one.ties_to_caller
+            is_others = not (is_of_context or is_of_function)
+            may_release_others = is_others and self._is_shared and not one.is_in_with
+            return is_of_context, is_of_function, may_release_others
 
         return max(acquired, key=closeness)

@@ -39,10 +39,19 @@ class Reopened(Proxy):
     _reopen: Callable[[], Reopened] | None = None
 
     def __init__(self, portal: Portal, target: Any) -> None:
+        # One assignment replaces both, so no thread mixes the objects of two processes.  It is a
+        # plain pair, because each read of a cache uses it.
         self._opened = portal, target
 
+    @property
+    def _is_inherited(self) -> bool:
+        """Whether the portal and the target are still those of the parent process."""
+        portal, _ = self._opened
+        return portal.loop.is_foreign
+
     def _own(self) -> tuple[Portal, Any]:
-        # The same as `is_foreign`, whose call would add a tenth to a read of a cache.
+        """The portal and the target, which are reopened first if necessary."""
+        # The same as `_is_inherited`, whose call would add a tenth to a read of a cache.
         if not self._opened[0].loop.process_flag[0] and self._reopen is not None:
             self._opened = self._reopen()._opened
         return self._opened
@@ -106,7 +115,8 @@ class CopyBlock(Startable[Any]):
         Entering waits for the network, so it holds no lock.  If threads race, the first one wins.
         """
         if self._block._portal.loop.is_foreign:
-            block = self._new_block(self._latest._opened[1])
+            _, inherited = self._latest._opened
+            block = self._new_block(inherited)
             copy = block.__enter__()
             limits.leave(block)  # the calling thread is not in this block
             with switch_lock:
@@ -123,12 +133,13 @@ class CopyBlock(Startable[Any]):
 
     def _start_again(self, copy: LocalCopy) -> LocalCopy:
         """Like `_reopen`, for a copy from `start`.  One that the parent has stopped stays so."""
-        inherited: Stoppable = copy._opened[1]
+        inherited: Stoppable
+        _, inherited = copy._opened
         assert inherited._lasting is not None
-        if copy._opened[0].loop.is_foreign and not inherited._lasting.is_stopped:
+        if copy._is_inherited and not inherited._lasting.is_stopped:
             own = self._new_block(inherited).start()
             with switch_lock:
-                if copy._opened[0].loop.is_foreign:
+                if copy._is_inherited:
                     copy._opened = own._opened
                     return copy
             own.stop()

@@ -1,16 +1,21 @@
 """Generates the blocking version of each object and method of the Trio client.
 
-A second, handwritten client would drift away from the first.  Instead, `method` turns an async
-method into a function that runs it on Trio's thread and waits.  Two things cannot simply cross
-between the threads:
+A second, handwritten client would drift away from the first.  Instead, `blocking_method` turns a
+method of the Trio client into one that runs it on Trio's thread and waits.  It belongs to a
+*proxy*, which has the Trio client's object as its *target*, and a *portal* to that thread.  Two
+things cannot simply cross between the threads:
 
 Results may have async methods themselves, as the result of `client.queue("emails")` has.  Every
 result therefore passes through `blocking`, which wraps it in the proxy class that `proxy_of` picks.
 
 Arguments may contain the program's code, such as a generator or a callback.  On Trio's thread that
 code would block all other calls, and would not see its own thread's state, such as a database
-transaction.  So `_caller` evaluates such arguments first, or has Trio call back to the calling
-thread.  The decorators in `client/proxy_decorators.py` say which method needs which treatment.
+transaction.  A decorator on the Trio client's method says which treatment it needs:
+
+    LAZY       Iterables and paths are evaluated before the call.
+    STREAMED   A long iterable is read in parts, with one call for each part.
+    CALLBACK   Trio sends each call of the function back to the thread that is waiting.
+    JOB        The function runs in the background, on threads of its own.
 """
 
 import inspect
@@ -38,14 +43,14 @@ from trioetcd.client.recipes.settings import Settings
 from trioetcd.client.transport.callers import on_callers_thread
 from trioetcd.client.value_stream import open_values
 
-# These methods are thread-safe, and are called without the loop.
-READS = {"BackgroundJob.stop", "Cache.get", "Cache.text", "Stoppable.stop"}
+# These methods run on the caller's thread, and return plain values.
+THREAD_SAFE_METHODS = {"BackgroundJob.stop", "Cache.get", "Cache.text", "Stoppable.stop"}
 
 
 def blocking(portal: Portal, value: Any) -> Any:
     """The blocking proxy for an object of the Trio client; plain values are returned as is."""
     if inspect.ismethod(value) or inspect.isfunction(value):
-        return partial(_caller(value), portal)
+        return partial(_through_portal(value), portal)
     proxy = proxy_of(value.__class__)
     return value if proxy is None else proxy(portal, value)
 
@@ -74,54 +79,73 @@ def proxy_of(kind: type) -> Callable[[Portal, Any], Any] | None:
 
 def _subclass(kind: type, base: type[Proxy]) -> type[Proxy]:
     """A subclass of `base` with a blocking version of each public method of `kind`."""
-    made = proxy_class(kind, base, method, blocking_doc)
+    made = proxy_class(kind, base, blocking_method, blocking_doc)
     made._wrap_value = staticmethod(blocking)
     return made
 
 
-def method(function: Callable[..., Any]) -> Callable[..., Any]:
-    """The proxy's method for a method of the Trio client."""
-    called = _caller(function)
+def blocking_method(function: Callable[..., Any]) -> Callable[..., Any]:
+    """The proxy's method for a method of the Trio client, with an adapted signature and doc."""
+    if function.__qualname__ in THREAD_SAFE_METHODS:
+        chosen = _method_on_callers_thread(function)
+    elif arguments_of(function) is Arguments.STREAMED:
+        chosen = _method_in_parts(function)
+    else:
+        chosen = _method_in_trio(function)
+    method = update_wrapper(chosen, function)
+    del method.__wrapped__  # tools that follow it would find the async function
+    method.__signature__ = blocking_signature(function)  # type: ignore[attr-defined]
+    method.__doc__ = blocking_doc(function.__doc__)
+    return method
 
-    def call(proxy: Proxy, *arguments: Any, **named: Any) -> Any:
-        return called(proxy._portal, proxy._target, *arguments, **named)
 
-    def read(proxy: Proxy, *arguments: Any, **named: Any) -> Any:
+def _method_on_callers_thread(function: Callable[..., Any]) -> Callable[..., Any]:
+    def call_directly(proxy: Proxy, *arguments: Any, **named: Any) -> Any:
         return function(proxy._target, *arguments, **named)
 
-    def stream(proxy: Proxy, values: Iterable[Any], *arguments: Any, **named: Any) -> Any:
-        with open_values(values) as opened:
-            count = call(proxy, opened, *arguments, **named)
-            while opened.has_more:
-                opened.read_part()
-                count = call(proxy, opened, *arguments, **named)
-            return count
-
-    waiting = stream if arguments_of(function) is Arguments.STREAMED else call
-    made = update_wrapper(read if function.__qualname__ in READS else waiting, function)
-    del made.__wrapped__
-    made.__signature__ = blocking_signature(function)  # type: ignore[attr-defined]
-    made.__doc__ = blocking_doc(function.__doc__)
-    return made
+    return call_directly
 
 
-def _caller(function: Callable[..., Any]) -> Callable[..., Any]:
-    """A blocking function that takes a portal and the arguments of `function`."""
+def _method_in_trio(function: Callable[..., Any]) -> Callable[..., Any]:
+    through_portal = _through_portal(function)
+
+    def call_in_trio(proxy: Proxy, *arguments: Any, **named: Any) -> Any:
+        return through_portal(proxy._portal, proxy._target, *arguments, **named)
+
+    return call_in_trio
+
+
+def _method_in_parts(function: Callable[..., Any]) -> Callable[..., Any]:
+    """For `put_many`.  The caller's thread reads the values, and Trio writes what has been read."""
+    write = _method_in_trio(function)
+
+    def read_and_write(proxy: Proxy, values: Iterable[Any], *arguments: Any, **named: Any) -> Any:
+        with open_values(values) as stream:
+            total = write(proxy, stream, *arguments, **named)
+            while stream.has_more:
+                stream.read_part()
+                total = write(proxy, stream, *arguments, **named)
+            return total
+
+    return read_and_write
+
+
+def _through_portal(function: Callable[..., Any]) -> Callable[..., Any]:
+    """A blocking function that takes a portal, and then the arguments of `function`."""
     if arguments_of(function) is Arguments.JOB:
         return partial(_start_work, function)
     has_callback = arguments_of(function) is Arguments.CALLBACK
-    plain = _evaluated if arguments_of(function) is Arguments.LAZY else target_of
-    as_awaited = partial if inspect.iscoroutinefunction(function) else as_async
+    convert_value = _evaluated if arguments_of(function) is Arguments.LAZY else target_of
+    # Both make an async function without parameters, which is what a portal runs.
+    bind = partial if inspect.iscoroutinefunction(function) else as_async
 
-    def called(portal: Portal, *arguments: Any, **named: Any) -> Any:
-        for_trio = partial(_for_trio, portal) if has_callback else plain
+    def convert_and_run(portal: Portal, *arguments: Any, **named: Any) -> Any:
+        convert = partial(_convert_callback, portal) if has_callback else convert_value
         if named:
-            named = {name: for_trio(value) for name, value in named.items()}
-        return blocking(
-            portal, portal.run(as_awaited(function, *map(for_trio, arguments), **named))
-        )
+            named = {name: convert(value) for name, value in named.items()}
+        return blocking(portal, portal.run(bind(function, *map(convert, arguments), **named)))
 
-    return called
+    return convert_and_run
 
 
 def _evaluated(value: Any) -> Any:
@@ -137,36 +161,40 @@ def _evaluated(value: Any) -> Any:
 def _start_work(
     function: Callable[..., BackgroundJob], portal: Portal, /, *arguments: Any, **named: Any
 ) -> Any:
-    """Call a method such as `run_worker`.  The work keeps the portal, and so the loop."""
+    """Call a method such as `run_worker`, with a `ThreadCaller` in place of the job's function.
 
-    def argument_of(call: JobCall) -> Any:
+    The work keeps the portal, and so Trio's thread stays even if the program drops its client.
+    """
+
+    def wrap_job_argument(call: JobCall) -> Any:
         argument = blocking(portal, call.argument)
         if isinstance(argument, Leased):
-            argument._job_call = call
+            argument._job_call = call  # so that `is_lost` also shows a shutdown or a time limit
         return argument
 
-    async def start() -> None:
+    async def start_in_trio() -> None:
         started.append(function(*bound.args, **bound.kwargs))
         portal.loop.add_work(started[0]._work)
 
     started: list[BackgroundJob] = []  # kept here, since an interrupted call loses its result
     bound = inspect.signature(function).bind(*arguments, **named)
-    caller = bound.arguments["function"] = ThreadCaller(bound.arguments["function"], argument_of)
+    caller = ThreadCaller(bound.arguments["function"], wrap_job_argument)
+    bound.arguments["function"] = caller
     try:
-        portal.run(start)
+        portal.run(start_in_trio)
     finally:
         if started:
             caller.start_threads(started[0]._work, portal.loop.token)
     return blocking(portal, started[0])
 
 
-def _for_trio(portal: Portal, value: Any) -> Any:
+def _convert_callback(portal: Portal, value: Any) -> Any:
     """An argument that may be a function, such as an STM's: the calling thread runs it."""
     if isinstance(value, type) or not callable(value) or inspect.iscoroutinefunction(value):
         return target_of(value)
 
-    async def called(*arguments: Any) -> Any:
+    async def call_back(*arguments: Any) -> Any:
         given = (blocking(portal, one) for one in arguments)
         return target_of(await on_callers_thread(value, *given))
 
-    return called
+    return call_back
