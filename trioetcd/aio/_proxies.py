@@ -1,4 +1,15 @@
-"""The asyncio versions of the Trio client's blocks, iterators and methods."""
+"""The asyncio versions of the Trio client's blocks, iterators and methods.
+
+Trio runs in the thread of asyncio's loop, and `run` has one of its tasks await a function.  The
+program gets a *proxy* for each object of the Trio client that can wait, which is its *target*.
+`in_asyncio` wraps a result in such a proxy, whose methods `_method` generates from the target's.
+Each call first passes `admit_call`, which refuses it if the caller works on in a lost block.
+
+A *block*, such as a lock, is an async context manager of the Trio client, its *manager*.  A Trio
+task enters the manager and stays in it (`HeldBlock`), while the program's task runs the *body* of
+the `async with` statement.  If the block is lost, `TaskBody` cancels the program's task.  The Trio
+task leaves the manager after the body has ended, and their shared state says what is then raised.
+"""
 
 import asyncio
 import inspect
@@ -41,6 +52,7 @@ class Block:
     def __init__(
         self, manager: AbstractAsyncContextManager[Any], *, is_client: bool = False
     ) -> None:
+        """`is_client`: the manager opens a client or a node, and so may have to start Trio."""
         self._held = HeldBlock(manager)
         self._is_client = is_client
         self._body: TaskBody
@@ -55,6 +67,7 @@ class Block:
         self._held.reserve(body.state)
         await admit_call()
         self._body, self._lifetime = body, Lifetime()
+        # It gets the manager's value, or None if the Trio task ends without having entered.
         settled: asyncio.Future[Any] = loop.create_future()
         hold = partial(self._hold, owner, settled)
         self._running = run(hold, on_abandon=self._close, is_first=self._is_client)
@@ -203,7 +216,7 @@ class Iteration(Proxy):
         self._found.append(await anext(self._target))
 
 
-class Both(Iteration, Block):
+class IterableBlock(Iteration, Block):
     """A block that is also an iterator: a watch."""
 
     def __init__(self, target: Any) -> None:
@@ -231,7 +244,7 @@ def proxy_of_async_methods(value: object) -> Any:
 def _proxy_of(kind: type) -> Callable[[Any], Any] | None:
     is_block, is_iterated = hasattr(kind, "__aenter__"), hasattr(kind, "__anext__")
     if is_iterated:
-        return proxy_class(kind, Both if is_block else Iteration, _method)
+        return proxy_class(kind, IterableBlock if is_block else Iteration, _method)
     if is_block:
         return StartableBlock if kind is Startable else ValueBlock
     if issubclass(kind, BackgroundJob):
@@ -246,28 +259,29 @@ def _method(function: Callable[..., Any]) -> Callable[..., Any]:
     if arguments_of(function) is Arguments.JOB:
         return _work_method(function)
     if inspect.iscoroutinefunction(function):
-        for_trio = _for_trio if arguments_of(function) is Arguments.CALLBACK else target_of
+        convert = _convert_callback if arguments_of(function) is Arguments.CALLBACK else target_of
         is_read = function in DIRECT_READS
 
         @wraps(function)
-        async def awaited(proxy: Proxy, *arguments: Any, **named: Any) -> Any:
+        async def await_in_trio(proxy: Proxy, *arguments: Any, **named: Any) -> Any:
             await admit_call()
-            if is_read and proxy._target._direct is not None:
+            if is_read and proxy._target._direct is not None:  # an embedded member's fast path
                 with suppress(NeedsGeneralPath):
                     return await read_directly(function, proxy._target, *arguments, **named)
             if named:
-                named = {name: for_trio(value) for name, value in named.items()}
-            call = partial(function, proxy._target, *map(for_trio, arguments), **named)
+                named = {name: convert(value) for name, value in named.items()}
+            call = partial(function, proxy._target, *map(convert, arguments), **named)
             return in_asyncio(await run(call))
 
-        return _streaming(awaited) if arguments_of(function) is Arguments.STREAMED else awaited
+        is_streamed = arguments_of(function) is Arguments.STREAMED
+        return _streaming(await_in_trio) if is_streamed else await_in_trio
 
     @wraps(function)
-    def called(proxy: Proxy, *arguments: Any, **named: Any) -> Any:
+    def call_directly(proxy: Proxy, *arguments: Any, **named: Any) -> Any:
         named = {name: target_of(value) for name, value in named.items()}
         return in_asyncio(function(proxy._target, *map(target_of, arguments), **named))
 
-    return called
+    return call_directly  # a plain method needs no Trio task, because the thread is the same
 
 
 def _streaming(method: Callable[..., Awaitable[Any]]) -> Callable[..., Awaitable[Any]]:
@@ -305,7 +319,7 @@ def _work_method(function: Callable[..., BackgroundJob]) -> Callable[..., Any]:
     return start
 
 
-def _for_trio(value: Any) -> Any:
+def _convert_callback(value: Any) -> Any:
     """Wrap an argument that is a function, such as an STM's, so that it runs in asyncio."""
     if callable(value) and not isinstance(value, type):
         return _callable_from_trio(value)
@@ -320,11 +334,11 @@ async def _call(function: Callable[..., Any], *arguments: Any, **named: Any) -> 
 def _callable_from_trio(function: Callable[..., Any]) -> Callable[..., Any]:
     loop = asyncio.get_running_loop()
 
-    async def called(*arguments: Any) -> Any:
+    async def call_in_asyncio(*arguments: Any) -> Any:
         wrapped = [in_asyncio(argument) for argument in arguments]
         return await in_loop(loop, lambda: call_async(function, *wrapped))
 
-    return called
+    return call_in_asyncio
 
 
 def run[T](
@@ -333,7 +347,10 @@ def run[T](
     on_abandon: Callable[[], object] = lambda: None,
     is_first: bool = False,
 ) -> Answer[T]:
-    """`in_trio`, which only `open_client` (`is_first`) may call first in a thread.
+    """Run an async function in a Trio task, and return the future of its outcome.
+
+    Only a call that `is_first`, such as that of `open_client`, may start Trio in this thread.
+    `on_abandon` is called if the loop is closed before the function has ended.
 
     Raises:
         RuntimeError: the caller runs in Trio, or the client was opened in another thread.

@@ -104,7 +104,7 @@ def _asyncios_variables(task: asyncio.Task[Any]) -> Iterator[object]:
 def _references_of(coroutine: object) -> tuple[list[object], list[object]]:
     """A coroutine's variables, and a list that contains the exception it handles, if any."""
     found = gc.get_referents(coroutine)
-    return found, found[-1:]
+    return found, found[-1:]  # CPython lists the handled exception last
 
 
 def _coroutines_of(task: asyncio.Task[Any]) -> Iterator[object]:

@@ -63,8 +63,9 @@ def process_flag() -> ProcessFlag:
 def _become_child(*further_handlers: Callable[[], object]) -> None:
     global _flag
     # No lock of the parent will do, because one of its threads may have held it at the fork.
-    unused = native("RLock")(), deque([*further_handlers, *_handlers])
-    lock, pending = _first_uses.setdefault(os.getpid(), unused)
+    # `setdefault` is atomic, so threads that get here together all use the first one's pair.
+    candidate = native("RLock")(), deque([*further_handlers, *_handlers])
+    lock, pending = _first_uses.setdefault(os.getpid(), candidate)
     with lock:  # a handler may get here again, through the program's code
         while pending:
             pending.popleft()()
