@@ -1,6 +1,11 @@
 """A member on a thread of its own, and Trio clients that reach it from other threads.
 
-The clients stay off the member's thread, so that the program's code never runs there.
+The clients stay off the member's thread, so that the program's code never runs there.  A client
+speaks HTTP/2 to the member over a socket pair.  Its plain reads may also take a *direct* path, on
+which the caller hands the request straight to the member's thread.
+
+A member can stop by itself, for example when it is removed.  Its clients then see only *symptoms*,
+such as a broken connection, which `raise_cause_of` replaces with the reason.
 """
 
 from collections.abc import AsyncIterator, Sequence

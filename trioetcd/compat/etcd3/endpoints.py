@@ -119,12 +119,15 @@ class Connections:
         self._user, self._password = user, password
         self._timeout: float | None = None
         self._is_closed = False
-        self._clients: dict[Endpoint | None, SharingClient] = {}  # None: of all endpoints
-        if failover and len(everywhere) > 1:
+        # The key None has the client of all endpoints, which only watches use.
+        self._clients: dict[Endpoint | None, SharingClient] = {}
+        has_alternatives = failover and len(everywhere) > 1
+        if has_alternatives:
             self._clients[None] = self._open(everywhere, Retry())
         # The next endpoint is a better bet than another attempt at the same one.
-        retry = Retry(rounds=1) if self._clients else Retry()
+        retry = Retry(rounds=1) if has_alternatives else Retry()
         self._clients |= {endpoint: self._open([endpoint], retry) for endpoint in everywhere}
+        # The same clients, with the current `timeout`.
         self._with_timeout = {key: one.client for key, one in self._clients.items()}
 
     def _open(self, endpoints: list[Endpoint], retry: Retry) -> SharingClient:
@@ -165,7 +168,7 @@ class Connections:
             ValueError: the client is closed.
         """
         candidates = self._candidates()
-        had_all_failed = self.failover and candidates[0].is_failed()
+        had_all_failed = self.failover and candidates[0].is_failed()  # failed ones come last
         with self.rpc_errors():
             while True:
                 self.current.in_use = False

@@ -2,6 +2,14 @@
 
 Programs for python-etcd3 create clients freely and seldom close them, because grpcio's channels
 share their resources in this way.  Each client still has its own login, and can be closed alone.
+
+The shared thread runs Trio with a *pool* of channels, each of which keeps one connection.  A client
+has a *session* there, which is a Trio client on the pool's channels, and reaches it through a
+*portal* of its own.  Each such portal refers to the thread's portal, to which `_threads` refers
+only weakly, so the thread ends with its last client.  A forked child starts all of these anew.
+
+The garbage collector may run a program's `__del__` on the shared thread, which cannot wait for
+itself, or after it has ended the client's session.  Such a call gets a temporary thread and pool.
 """
 
 import os
@@ -57,7 +65,7 @@ class SharingClient:
 
     @property
     def needs_own_thread(self) -> bool:
-        """Whether the collector keeps the caller from using `client`; see `finalizers.py`."""
+        """Whether the caller is on the shared thread, or the client's session has ended."""
         if is_in_trio():
             return _is_shared_thread.get(False)
         portal = self._portals.get(os.getpid())
@@ -154,7 +162,7 @@ class _ClientPortal(Portal):
         """End the client's calls.  The last client also waits for the end of the thread."""
         self._end_session()
         self._shared = None
-        if os.getpid() not in _threads:
+        if os.getpid() not in _threads:  # that was the last reference to the thread's portal
             self.loop.stop()
 
 
@@ -183,6 +191,7 @@ class _Session:
     async def open(self, pool: _ChannelPool) -> None:
         settings, rng = self._settings, random.Random()
         options = with_process(settings.options.channel)
+        # Sessions share a channel if its key is equal, so an owner in the key rules sharing out.
         owner = None if settings.options.shares_connection else self
         channels = []
         for address in settings.addresses:
@@ -231,9 +240,9 @@ class _ChannelPool:
         self._running: dict[Hashable, _SharedChannel] = {}
 
     @contextmanager
-    def share(self, key: Hashable, unused: Channel) -> Iterator[Channel]:
-        """Use the channel that has this key.  If there is none, `unused` becomes that channel."""
-        shared = self._running.setdefault(key, _SharedChannel(unused))
+    def share(self, key: Hashable, candidate: Channel) -> Iterator[Channel]:
+        """Use the channel that has this key.  If there is none, the candidate becomes that one."""
+        shared = self._running.setdefault(key, _SharedChannel(candidate))
         if not shared.users:
             self.nursery.start_soon(shared.run)
         shared.users += 1
