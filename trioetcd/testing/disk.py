@@ -3,6 +3,9 @@
 It keeps the contract of `actors.wal.disk.Disk`.  What survives a crash is drawn from the random
 numbers that the disk was given.  Tests cause faults (a failed fsync, a full disk, a flipped bit)
 by setting attributes and calling methods.
+
+A simulated member reaches its disk through a `Mount` (`machine.py`), which is the disk as one boot
+sees it.  The mount makes syncs take time, and calls `check_write` before each write.
 """
 
 import errno
@@ -101,9 +104,9 @@ class SimulatedDisk(FileTree["_Inode"]):
             renaming.apply(self._durable)  # names reach the journal in order
         self._renamings.clear()
         self._files = dict(self._durable)
-        spared = self._rng.choice((0.0, 0.5, 0.9, 1.0))
+        survival_chance = self._rng.choice((0.0, 0.5, 0.9, 1.0))  # of each unsynced sector
         for name in sorted(self._files):
-            self._files[name].crash(self._rng, spared)
+            self._files[name].crash(self._rng, survival_chance)
 
     def evict(self) -> None:
         """Drop the page cache: what a failed sync did not write is read as it was before."""
@@ -219,14 +222,14 @@ class _Inode(FileContent):
         for start, stop in self.dirty:
             put(self.data, start, lost[start:stop])
 
-    def crash(self, rng: random.Random, spared: float) -> None:
+    def crash(self, rng: random.Random, survival_chance: float) -> None:
         # A longer file may have been noted before its sectors were.
         size = rng.choice((self.synced_size, self.size))
         sectors = {
             n for a, b in self.dirty for n in range(a // SECTOR_BYTES, -(-b // SECTOR_BYTES))
         }
         for sector in sorted(sectors):
-            if rng.random() < spared:
+            if rng.random() < survival_chance:
                 start = sector * SECTOR_BYTES
                 put(self.synced, start, self.data[start : start + SECTOR_BYTES])
         del self.synced[size:]
@@ -292,4 +295,4 @@ class _File:
         self._inode.resize(size)
 
     def close(self) -> None:
-        self._boot = -1
+        self._boot = -1  # matches no boot, so any further use fails

@@ -98,6 +98,7 @@ class CallHistory:
             RuntimeError: the history is too long to be checked.
         """
 
+        # The search takes None for "impossible", so each state is wrapped in a tuple.
         def step(state: tuple[Hashable], call: _Call) -> tuple[Hashable] | None:
             after, result = model(state[0], call.request)
             # An unknown call matters only if it changes the state, so the search skips the others.
@@ -129,7 +130,7 @@ class _Event:
 def _timeline(operations: Sequence[Operation]) -> _Event:
     """The list's head.  Calls precede returns of the same time, so that they are concurrent."""
     head = _Event(None, -1)
-    events: list[tuple[float, int, _Event]] = []
+    events: list[tuple[float, int, _Event]] = []  # with the time, and 0 for a call, 1 for a return
     for number, operation in enumerate(operations):
         call = _Event(operation, number)
         events.append((operation.called, 0, call))
@@ -176,7 +177,7 @@ def is_linearizable[AnyOperation: Operation, State: Hashable](
     open_returns = sum(one.is_known for one in operations)  # known, and not placed
     placed = 0  # a bit for each operation
     seen: set[tuple[int, State]] = set()
-    choices: list[tuple[_Event, State]] = []
+    choices: list[tuple[_Event, State]] = []  # the placed calls, each with the state before it
     event = head.next
     for _ in range(MAX_STEPS):
         if not open_returns:

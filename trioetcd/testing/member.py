@@ -1,4 +1,12 @@
-"""A whole member on a simulated machine, which can be killed, lose power and boot again."""
+"""A whole member on a simulated machine, which can be killed, lose power and boot again.
+
+The disk and the committed database outlive a boot.  Each boot gets a new `Process`, and a new
+`Mount`, through which it reaches the disk.  A kill or a power failure makes that mount *gone* at
+once, so the boot's tasks cannot change the disk while Trio is still cancelling them.
+
+A member that exits by itself has a bug, unless a fault of the test explains the exit.  `failure`
+keeps an unexplained error.  The methods `new_…` are for subclasses that simulate more.
+"""
 
 import random
 from collections.abc import Sequence
@@ -66,11 +74,11 @@ class Member:
         self.last_error: Exception | None = None  # that ended the last boot, explained or not
         self._environment = environment
         self._engine: SimulatedEngine | None = None
-        self._served_from: SimulatedDisk | None = None
+        self._served_from: SimulatedDisk | None = None  # the disk with which it has last served
         self._mount: Mount | None = None
         self._process = self.new_process()
-        self._scope = trio.CancelScope()
-        self._leave = trio.Event()
+        self._scope = trio.CancelScope()  # of the latest boot
+        self._leave = trio.Event()  # asks that boot to stop in order
         self._ended = trio.Event()
         self._ended.set()
         self.changed = trio.Event()  # replaced whenever `node` changes
@@ -168,7 +176,7 @@ class Member:
         try:
             with self._scope:
                 while True:
-                    with may_start_again():
+                    with may_start_again():  # swallows a member's request to start over
                         await self._serve(mount)
                         break
                     self.node = None
@@ -195,17 +203,17 @@ class Member:
         network = self._environment.network.host(self.name)
         log = TraceLog(self._environment.trace, self.name)
         clock = trio.current_time
-        booted = 0.0 if self.has_battery else clock()
+        clock_reset_at = 0.0 if self.has_battery else clock()
         seams = Seams(
-            network,
-            None,
-            mount,
-            self.new_executor(mount),
-            self.new_database_executor(mount),
-            InlineExecutor(),
-            self._rng,
-            self._rng,
-            lambda: EPOCH_SECONDS + clock() - booted,
+            network=network,
+            peer_tls=None,
+            disk=mount,
+            wal_executor=self.new_executor(mount),
+            backend_executor=self.new_database_executor(mount),
+            password_executor=InlineExecutor(),
+            rng=self._rng,
+            secrets=self._rng,
+            unix_seconds=lambda: EPOCH_SECONDS + clock() - clock_reset_at,
             backup=self.backup,
             file_executor=self.new_executor(mount),
         )

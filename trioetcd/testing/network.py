@@ -5,6 +5,10 @@ reordered, but data may come late, in other pieces, or never.  A cut route keeps
 it until it is healed, as retransmissions do.  A one-way cut also keeps the acknowledgements of the
 other direction, whose sender then fills its window.  All times are on Trio's clock and all random
 numbers from one generator, so a run under a seeded scheduler is repeatable.
+
+A connection is two *pipes*, one for each direction, and each pipe queues its segments in order.
+Sending a segment schedules an *arrival*, which delivers the oldest segment of that pipe.  An
+arrival that meets a cut is only counted in `Pipe.held`, and is scheduled again after the healing.
 Source: RFC 9293 §3.8 (retransmission), §3.5.2 (reset generation); Linux tcp_syn_retries.
 """
 
@@ -71,9 +75,10 @@ class SimulatedNetwork:
         self._down: set[str] = set()
         self._listeners: dict[tuple[str, int], SimulatedListener] = {}
         self._pipes: dict[Pipe, None] = {}  # of living connections, oldest first
-        self._arrivals: list[tuple[float, int, Pipe]] = []  # each of the next segment in a pipe
+        # A heap of the time, a number that breaks ties, and the pipe.
+        self._arrivals: list[tuple[float, int, Pipe]] = []
         self._numbers = count()
-        self._departed = trio.Event()
+        self._departed = trio.Event()  # wakes `run` when an arrival is scheduled
         self._opened = trio.Event()  # a route was healed, or a host came back
 
     def host(self, name: str) -> Host:
@@ -165,7 +170,7 @@ class SimulatedNetwork:
             self._listeners[key].close()
         for pipe in list(self._pipes):
             if pipe.source == name:
-                pipe.stream.close()
+                pipe.sender.close()
 
     def is_open(self, source: str, target: str) -> bool:
         return not self.route(source, target).is_cut and target not in self._down
@@ -179,7 +184,7 @@ class SimulatedNetwork:
             pipe.acknowledge_held()
             held, pipe.held = pipe.held, 0
             for _ in range(held):
-                self._schedule(pipe, 0, self.rng.uniform(0, RETRY_SECONDS))
+                self._schedule(pipe, size=0, late=self.rng.uniform(0, RETRY_SECONDS))
 
     # -- Segments
 
@@ -276,7 +281,7 @@ class SimulatedNetwork:
     def pair(self, client: str, server: str) -> tuple[SimulatedStream, SimulatedStream]:
         there, back = Pipe(self, client, server), Pipe(self, server, client)
         near, far = SimulatedStream(back, there), SimulatedStream(there, back)
-        there.stream, there.reader, back.stream, back.reader = near, far, far, near
+        there.sender, there.receiver, back.sender, back.receiver = near, far, far, near
         self._pipes |= {there: None, back: None}
         self.counters.connections += 1
         return near, far

@@ -39,8 +39,8 @@ class Pipe:
     acknowledgement could come back.
     """
 
-    stream: SimulatedStream  # the end that sends
-    reader: SimulatedStream
+    sender: SimulatedStream
+    receiver: SimulatedStream
 
     def __init__(self, network: Carrier, source: str, target: str) -> None:
         self.network = network
@@ -48,13 +48,13 @@ class Pipe:
         self.target = target
         self.under_way: deque[Segment] = deque()  # in the order they were sent
         self.held = 0  # how many of them met a cut; what comes after waits with them
-        self.busy_until = 0.0
-        self.last_arrival = 0.0
+        self.busy_until = 0.0  # when the route's bandwidth lets the next segment leave
+        self.last_arrival = 0.0  # of the latest segment, which later ones must not overtake
         self.unacknowledged = 0
         self.data = bytearray()  # arrived, not read
         self.at_end = False
         self.changed = trio.lowlevel.ParkingLot()
-        self._held_acknowledgements = 0
+        self._held_acknowledgements = 0  # bytes that were read while the way back was cut
 
     def send(self, segment: Segment) -> None:
         self.unacknowledged += len(segment.data)
@@ -63,9 +63,9 @@ class Pipe:
     def deliver(self, segment: Segment) -> None:
         """A segment has arrived at the target."""
         if segment.is_reset:
-            self.reader.broken()
-        elif self.reader.is_gone:
-            self.reader.answer_with_reset()
+            self.receiver.broken()
+        elif self.receiver.is_gone:
+            self.receiver.answer_with_reset()
         else:
             self.data += segment.data
             self.at_end |= segment.is_end
@@ -85,21 +85,21 @@ class Pipe:
         self.changed.unpark_all()
 
     def acknowledge_held(self) -> None:
-        """Send the acknowledgements that waited until this route was open again."""
-        self.stream.incoming.acknowledge()
+        """This route is open again, so the opposite pipe gets its held acknowledgements."""
+        self.sender.incoming.acknowledge()
 
     def give_up(self) -> None:
         """End the connection at both ends, after too many losses in a row."""
-        self.stream.broken()
-        self.reader.broken()
+        self.sender.broken()
+        self.receiver.broken()
 
     def receiver_dies(self) -> None:
-        self.reader.die()
+        self.receiver.die()
 
     def sender_dies(self) -> None:
         if self.held:  # they are not sent again, and nothing after them is of use
             self.under_way.clear()
-        self.stream.die()
+        self.sender.die()
 
 
 class SimulatedStream(CheckedStream):
@@ -178,7 +178,7 @@ class SimulatedStream(CheckedStream):
         self._closed = self._ended = True
         self.incoming.data.clear()
         self._wake()
-        if self._outgoing.reader.is_gone:
+        if self._outgoing.receiver.is_gone:
             self._forget()
 
     def _forget(self) -> None:
