@@ -1304,6 +1304,8 @@ class Queue:
 
         Raises:
             MaybeApplied: no server responded, and the item may or may not have been added.
+            RequestTooLarge: the value is too close to the server's request limit to become a dead
+                letter.  Stay about 3 KB below the limit.
         """
     def put_many(self, values: Iterable[Value], *, delay: float | timedelta = 0) -> int:
         """Add an item for each value, in their order, and return the number of items.
