@@ -7,6 +7,7 @@ import sys
 import pytest
 
 from tests.interop.processes import clean_environment
+from tests.interop.proxy_process import running_proxy
 from tests.interop.trio_of_servers import NAMES, Trio, started, until_one_leads
 from tests.polling import wait_until
 from trioetcd.wire.errors import ClusterUnprotected
@@ -67,3 +68,19 @@ def test_our_own_command_names_the_cause_for_a_write(members):
         [*command, *PATIENT[1:], "put", "a", "1"], capture_output=True, env=clean_environment()
     )
     assert ClusterUnprotected.text in done.stderr.decode()
+
+
+def test_our_own_command_repeats_a_write_behind_gos_proxy(members, tmp_path):
+    def put_behind_proxy(*behind) -> list[subprocess.CompletedProcess[bytes]]:
+        flag = "--endpoints=" + ",".join(member.address for member in behind)
+        with running_proxy(tmp_path, flag, kind="etcd-3.5.1") as proxy:
+            command = [sys.executable, "-m", "trioetcd", "ctl", f"--endpoints={proxy.address}"]
+            words = [*command, *PATIENT, "put", "proxied", ""]
+            return [
+                subprocess.run(words, capture_output=True, env=clean_environment()) for _ in behind
+            ]
+
+    assert [done.returncode for done in put_behind_proxy(*members)] == [0, 0, 0]
+    assert b"refuses clients" in put_behind_proxy(members[-1])[0].stderr
+    stored = json.loads(members[0].etcdctl("get", "proxied", "-w=json").stdout)
+    assert stored["kvs"][0]["version"] == 3

@@ -36,6 +36,7 @@ from trioetcd.client.transport.urls import is_list, url_of, without_password
 from trioetcd.wire.errors import BadURL, EtcdError, Refused, Status
 from trioetcd.wire.grpc.client.channel import ChannelOptions
 from trioetcd.wire.grpc.client.keepalive import ClientKeepAlive
+from trioetcd.wire.grpc.go_clients import NEVER_SENT
 from trioetcd.wire.grpc.metadata import MONITOR_AGENT
 from trioetcd.wire.http1.proxy import with_proxy
 from trioetcd.wire.net.network import (
@@ -59,6 +60,7 @@ RETRY_FOREVER = Retry(1 << 40, first_pause=0.05, most=0.5, seconds=inf)
 MIN_KEEP_ALIVE = 10.0
 TIMED_OUT = Reason("context deadline exceeded", Cause.DEADLINE)
 PEER_PORT = "this looks like a peer port, but --endpoints needs the client port, usually 2379"
+REFUSED_BEHIND_PROXY = "a member behind this proxy refuses clients; a read names the cause"
 _NO_SERVICE = re.compile(r"unknown service etcdserverpb\.(KV|Watch|Lease|Cluster|Maintenance|Auth)")
 
 
@@ -473,6 +475,8 @@ def error_text(error: EtcdError) -> Reason:
         return Reason(str(error), classify(error))
     if error.text.startswith("context "):  # Go's own errors, which etcd sends with any status
         return TIMED_OUT if error.text == TIMED_OUT else Reason(error.text, classify(error))
+    if error.text == NEVER_SENT:
+        return Reason(f"{grpc_error_text(error)}; {REFUSED_BEHIND_PROXY}", classify(error))
     if error.status is Status.UNIMPLEMENTED and _NO_SERVICE.fullmatch(error.text):
         return Reason(f"{grpc_error_text(error)}; {PEER_PORT}", Cause.PEER_PORT)
     return Reason(grpc_error_text(error), classify(error), breakdown_of(error).problem)

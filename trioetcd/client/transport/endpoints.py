@@ -44,7 +44,6 @@ from trioetcd.client.transport.nursery import IsolatingNursery
 from trioetcd.client.transport.tracing import Tracer
 from trioetcd.client.transport.urls import address_of, without_password
 from trioetcd.wire.errors import (
-    MEMBER_REFUSALS,
     AuthOldRevision,
     EtcdError,
     InvalidAuthToken,
@@ -58,7 +57,7 @@ from trioetcd.wire.errors import (
 from trioetcd.wire.grpc.client.calls import ClientStreamingCall
 from trioetcd.wire.grpc.client.channel import TRIES
 from trioetcd.wire.grpc.client.errors import Unseen
-from trioetcd.wire.grpc.client.failures import classify
+from trioetcd.wire.grpc.client.failures import classify, is_member_refusal
 from trioetcd.wire.grpc.health_probe import HAS_LEADER
 from trioetcd.wire.http2.headers import Headers
 from trioetcd.wire.support.tasks import checkpoint_if_late
@@ -542,7 +541,7 @@ class _RetryState:
             raise error
         if self._is_write and isinstance(error, NoLeader):  # every member has had its turns
             raise error
-        is_damaged = isinstance(error, MEMBER_REFUSALS)
+        is_damaged = is_member_refusal(error)
         self._damaged_in_a_row = self._damaged_in_a_row + 1 if is_damaged else 0
         are_all_damaged = self._damaged_in_a_row == endpoint_count * DAMAGED_ROUNDS
         if trio.current_time() >= self._until or are_all_damaged:

@@ -85,8 +85,7 @@ _HANDOVER = "raft proposal dropped", "raft: stopped"
 def classify(error: EtcdError) -> Failure:
     """Return the meaning of an error of a channel, or of the client."""
     # These are raised before a write is proposed, whatever their status suggests.
-    # Behind Go's proxy, a member's refusal has the text NEVER_SENT.
-    if isinstance(error, (NoLeader, *MEMBER_REFUSALS)) or error.text == NEVER_SENT:
+    if isinstance(error, NoLeader) or is_member_refusal(error):
         return Failure(Fate.REFUSED, blames_endpoint=True, is_transient=True)
     if isinstance(error, TooManyRequests | UnhealthyCluster | NotEnoughStartedMembers):
         return Failure(Fate.REFUSED, is_transient=True)
@@ -105,6 +104,11 @@ def classify(error: EtcdError) -> Failure:
     # The status of a reset or an HTTP response is made up by the client, and says little.
     blames_endpoint = blames_endpoint or _is_due_to(error, CallReset, NotGRPC)
     return Failure(fate, blames_endpoint, is_transient=True)
+
+
+def is_member_refusal(error: EtcdError) -> bool:
+    """Whether a member refuses clients.  Go's proxy passes on the error for Go's client."""
+    return isinstance(error, MEMBER_REFUSALS) or error.text == NEVER_SENT
 
 
 def _is_due_to(error: BaseException | None, *kinds: type[EtcdError]) -> bool:
