@@ -34,7 +34,7 @@ from trioetcd.server.peer.protocol import (
 from trioetcd.server.peer.snapshots import receive_announcement, receive_database
 from trioetcd.server.peer.timeouts import PeerTimeouts
 from trioetcd.server.peer.traffic import Traffic, TrafficBook
-from trioetcd.wire.errors import EtcdError, Refused, Status
+from trioetcd.wire.errors import EtcdError, MemberDiffers, Refused, Status
 from trioetcd.wire.grpc.server.service import Context, Registry, ServerStream, UnaryCall
 from trioetcd.wire.grpc.server.streaming_call import consume
 from trioetcd.wire.support.log import Log
@@ -274,8 +274,9 @@ class PeerService:
             )
         except BaseException as error:
             counts.failed += 1
-            # For example a full disk, which this member's operator should know about.
-            if isinstance(error, EtcdError):
+            # For example a full disk, which this member's operator should know about.  A member
+            # that has to save its own keys first logs that itself.
+            if isinstance(error, EtcdError) and not isinstance(error, MemberDiffers):
                 self._log.warning("failed to save incoming database snapshot", error=str(error))
             raise
         finally:

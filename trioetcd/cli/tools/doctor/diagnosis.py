@@ -56,9 +56,9 @@ _CHOOSE = (
 )
 _VERIFY = (
     "# first run `trioetcd ctl doctor --can-stop NAME` for each other member in turn; only if it "
-    "says yes, restart that member, which verifies its checksums"
+    "says yes, restart that member, which verifies its checksums; after a no, go on without that"
 )
-_STOP = "# if this member still differs, stop it and move its data away; then:"
+_STOP = "# if the data still differ, stop the member that differs and move its data away; then:"
 _THEN_DISARM = (
     "# once all members hold the same data, if the alarm stays: trioetcd ctl alarm disarm"
 )
@@ -199,6 +199,8 @@ def _different_hashes(
 def _differs(one: MemberFacts, evidence: str, fix: tuple[str, ...]) -> Finding:
     said = "the data of ", name_of(one), " differs from that of the other members"
     evidence += "; it refuses clients" if one.is_outvoted else ""
+    if one.cannot_save_its_keys:  # that finding has the remedy, which needs no replacement
+        fix = ()
     return Finding.about(Severity.CRITICAL, said, evidence, (_SAVE_EACH, *fix))
 
 

@@ -122,7 +122,8 @@ def test_a_member_with_other_data_is_replaced(has_alarm: bool):
             "the data of m3 differs from that of the other members",
             advice=[
                 "doctor --can-stop NAME` for each other member in turn",
-                "if this member still differs",
+                "after a no, go on without that",
+                "if the data still differ",
                 "--join and --replace",
             ],
         )
@@ -159,9 +160,10 @@ def test_a_member_with_other_data_waits_until_it_can_save_them():
                     "it then continues by itself",
                 ],
             )
+            report = await operator.terminal.run(*operator.flags, "doctor")
+            assert "--replace" not in report.out
             rows = b"".join(row for _, row in operator["m3"].node.parts.rows.scan(KEY))
             assert (b"wrong" in rows, b"new29" in rows) == (True, False)
-        operator.give_up("m3", announced="may have acknowledged writes that the others lack")
         await operator.expect("m3 has given up data that its cluster lacks")
         await operator.expect_value("value", "m3")
         files = (await operator.copy("m3")).files
