@@ -113,6 +113,7 @@ def _defragment_directory(directory: str) -> None:
         with opened(RealDisk(), directory, deletes_leftovers=True) as found:
             found.engine.defragment()
             found.engine.swap()
+            found.engine.sync_swap()
     except (CommandFailed, OSError) as error:
         text = f"Failed to defragment etcd data[{directory}] ({error})"
         raise CommandFailed(text) from error
