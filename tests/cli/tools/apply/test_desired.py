@@ -52,7 +52,7 @@ def test_lists_and_empty_mappings_become_json(typed, stored):
     [
         *("1e-05", "1.0e-05", "12e45", "1E+3", "010", "09", "-0", "+1", ".5", "5.", "1_000"),
         *("0x1F", "0o17", "0b11", "-.inf", ".NaN", "NaN", "-Infinity", "9" * 5000),
-        *("False", "TRUE", "Null", "NULL", "~", ""),
+        *("False", "TRUE", "Null", "NULL", "None", "~", ""),
     ],
     ids=lambda text: text[:9],
 )

@@ -20,10 +20,10 @@ MAX_DEPTH = 100  # levels of mappings and lists
 _IMPLICIT = {"str", "int", "float", "bool", "null", "merge", "value", "yaml", "map", "seq"}
 # An exponent is left out, because readers of JSON would change a hash such as 12e45.
 _JSON_LITERAL = re.compile(r"true|false|null|(?!-0\Z)-?(0|[1-9][0-9]{0,99})(\.[0-9]+)?")
-# What YAML 1.1, YAML 1.2 or Python's `json` reads as null, a boolean or a number.  Words such as
+# What YAML 1.1, YAML 1.2 or Python reads as null, a boolean or a number.  Words such as
 # `no` and times such as 12:30 are left out, because they are nearly always meant as text.
 _LOOKALIKE = re.compile(
-    r"|~|(?i:null|true|false)|NaN|-?Infinity"
+    r"|~|(?i:null|true|false)|None|NaN|-?Infinity"
     r"|(?i:[-+]?(\.inf|\.nan|0x[0-9a-f_]+|0o[0-7_]+|0b[01_]+"
     r"|([0-9][0-9_]*+(\.[0-9_]*+)?|\.[0-9][0-9_]*+)(e[-+]?[0-9]+)?))"
 )
@@ -224,7 +224,7 @@ def _scalar_as_json(node: ScalarNode) -> str:
         raise Mistake(
             node,
             f"in a list, {what} would be stored as text; if that is meant, put it in quotes, and "
-            "otherwise write true, false, null, or a decimal number such as 10 or 0.001",
+            "otherwise write true, false, null, or a decimal number such as -10 or 0.001",
         )
     return _json_string(typed)
 
