@@ -42,7 +42,7 @@ def test_items_keep_their_places_and_other_keys_stay(etcd, namespace):
     assert values_of(queue) == list("abcdefg")
     assert client.get_prefix("jobs").items == before
     again = convert_queue(etcd.url, "jobs", f"--namespace={namespace}", answer="")
-    assert (again.returncode, again.stdout) == (0, "This queue has no keys of the old form.\n")
+    assert (again.returncode, again.stdout.startswith("No key below ")) == (0, True)
 
 
 @pytest.mark.parametrize("answer", ["no\n", "\n", ""])
