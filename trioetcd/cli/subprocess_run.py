@@ -93,14 +93,7 @@ class Launcher:
         with FileIO(reading) as results:
             with FileIO(writing, "w"):
                 ignored = " ".join(self._ignored)
-                arguments = (
-                    os.getpid(),
-                    writing,
-                    grace,
-                    short_grace,
-                    ignored,
-                    ctype,
-                )  # of its `main`
+                arguments = os.getpid(), writing, grace, short_grace, ignored, ctype
                 program = sys.executable, "-I", "-S", guardian.__file__
                 words = [*map(str, (*program, *arguments)), *command]
                 status = await self._run(

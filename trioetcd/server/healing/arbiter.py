@@ -284,9 +284,8 @@ class Arbiter:
                 self._warn_once(verdict, peer)
             case Action.GIVE_WAY if verdict.rule != "outgrown":
                 self._raft.abstain(verdict.reason)
-            case Action.GIVE_WAY if (
-                not self.is_outgrown
-            ):  # it refuses clients first, and abstains later
+            case Action.GIVE_WAY if not self.is_outgrown:
+                # It refuses clients first, and abstains later.
                 self.is_outgrown = True
                 self._clients.note_log(verdict.reason)
                 self._clients.forget_outgrown()
