@@ -45,7 +45,7 @@
 #join: ''  # Client URLs of a cluster to join; ignored once the member has data (trioetcd only).
 #replace: false  # With --join: replace the member of this --name, if it is down.
 #replica: false  # With --join: serve clients as a read replica, without a vote.
-#join-user: ''  # User with the role root, for --join.
+#join-user: ''  # User with the role root, for --join or --founders.
 #join-password: ''  # Password of --join-user; safer in ETCD_JOIN_PASSWORD.
 #join-cert: ''  # Client certificate for --join (default: this member's certificate).
 #join-key: ''  # Key of --join-cert.

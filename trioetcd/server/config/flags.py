@@ -167,7 +167,7 @@ CLUSTERING = section(
     OF_FIELDS["join"],
     OF_FIELDS["replace"],
     OF_FIELDS["replica"],
-    text("join-user", "", "User with the role root, for --join."),
+    text("join-user", "", "User with the role root, for --join or --founders."),
     text("join-password", "", "Password of --join-user; safer in ETCD_JOIN_PASSWORD."),
     text("join-cert", "", "Client certificate for --join (default: this member's certificate)."),
     text("join-key", "", "Key of --join-cert."),
