@@ -39,7 +39,7 @@ CONF_STATE = b"confState"  # raft's configuration at that entry, JSON
 SCHEDULED_COMPACTION = b"scheduledCompactRev"  # a revision key
 FINISHED_COMPACTION = b"finishedCompactRev"  # a revision key
 STORAGE_VERSION = b"storageVersion"
-# A revision key: the last revision to which a restore has bumped the store.  It proves that this
+# A revision key: the last revision to which a restore or a force has jumped.  It proves that this
 # revision never had a change.  etcd and earlier releases keep the row, and ignore it.
 BUMPED_REVISION = b"trioetcdBumpedRev"
 

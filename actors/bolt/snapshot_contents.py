@@ -297,7 +297,12 @@ def rows_of_member(
         BoltCorrupt: the file is broken, or a row is not what etcd writes into its bucket.
     """
     members = members or stored_members(reader, position.conf_state)
+    # `buckets_for_etcd` may have declared the compaction of a jump finished, so it is repeated.
+    unproven = FINISHED_COMPACTION, small_bucket(reader, META).get(BUMPED_REVISION)
     for bucket, rows in rows_for_new_cluster(reader):
+        if bucket == META:
+            yield bucket, [row for row in rows if row != unproven]
+            continue
         # etcd keeps the quotas of a restored backup without enforcing them, so neither may this
         # member, which shares its log.
         yield bucket, [row for row in rows if not is_quota(row)] if bucket == ALARM else rows
@@ -330,7 +335,11 @@ def buckets_for_etcd(
     """
     for name, rows in buckets_of(snapshot, ""):
         if name == META.encode():
-            rows = [row for row in rows if row[0] != STORAGE_VERSION]
+            meta = {key: value for key, value in rows if key != STORAGE_VERSION}
+            # A jump has no row of a key, so etcd 3.5 sees it only as a finished compaction.
+            if meta.get(BUMPED_REVISION, b"") > meta.get(FINISHED_COMPACTION, b""):
+                meta[FINISHED_COMPACTION] = meta[BUMPED_REVISION]
+            rows = sorted(meta.items())
         elif name == CLUSTER.encode() and cluster_version:
             rows = sorted((dict(rows) | {VERSION_KEY: cluster_version.encode()}).items())
         yield name, rows
