@@ -279,7 +279,13 @@ class ArchiveWriter:
             self._new_history = self._name_history()  # a copy of this cluster has taken it over
         access, folder = self._access, self._new_history.name
         await access.call(self._destination.make_folder, folder)
-        earlier = (chain.ancestor for chain in others if chain.history in access.own_histories)
+        earlier = (
+            chain.ancestor
+            for chain in others
+            # A forced member has forgotten its own histories, but has jumped beyond them.
+            if chain.history in access.own_histories
+            or chain.head.revision < self._unshipped.latest.revision
+        )
         ancestor = access.ancestor or next(earlier, self._source.cluster_id)
         if ancestor != self._source.cluster_id:
             await access.call(self._destination.put, f"{folder}/{RESTORED_FROM}{ancestor:x}", b"")

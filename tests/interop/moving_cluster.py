@@ -141,13 +141,13 @@ class MovingCluster:
         del self.urls[name]
         self.leaving.append(server)
 
-    def force(self, name: str) -> None:
+    def force(self, name: str, *flags: str) -> None:
         """Kill all members, and start this one alone with --force-new-cluster."""
         kind = self.members[name].kind
         while self.members:
             self.members.popitem()[1].kill()
         self.urls = {name: self.urls[name]}
-        self._server(name, kind, "--force-new-cluster").start()
+        self._server(name, kind, "--force-new-cluster", *flags).start()
 
     def lead(self, name: str) -> None:
         """Have this member lead."""

@@ -62,12 +62,24 @@ def test_a_learner_that_runs_etcd_is_promoted_by_the_leader(tmp_path: Path):
 
 
 @pytest.mark.parametrize("kind", GO)
-def test_etcd_replays_the_log_of_a_forced_new_cluster(kind: str, tmp_path: Path):
+def test_etcd_joins_a_forced_new_cluster_that_is_still_compacting(kind: str, tmp_path: Path):
     with moving_cluster([kind, "trioetcd"], tmp_path) as (cluster, load):
         load.stop()
         cluster.wait_for_version()
-        cluster.force("m2")
-        cluster.add(kind)
+        for value in "123456":
+            cluster.etcdctl("put", "overwritten", value)
+        cluster.force("m2", "--compaction-batch-limit=1", "--compaction-sleep-interval=1h")
+        joined = cluster.members[cluster.add(kind)]
+        cluster.etcdctl("put", "later", "1")
+        ours, theirs = (
+            json.loads(cluster.etcdctl("get", "later", "-w=json", server=server))["kvs"]
+            for server in (cluster.members["m2"], joined)
+        )
+        assert ours == theirs
+        assert ours[0]["mod_revision"] > 10**9
+        forced = cluster.members["m2"]
+        forced.flags = [one for one in forced.flags if not one.startswith(("--force", "--compact"))]
+        forced.restart()  # a hash waits for the compaction
         cluster.check_hashes()
 
 

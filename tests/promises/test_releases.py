@@ -121,7 +121,7 @@ def test_members_join_a_cluster_of_the_last_release(last_release: str, tmp_path:
     join_and_replace(last_release, tmp_path)
 
 
-def test_the_last_release_replays_a_forced_new_cluster(last_release: str, tmp_path: Path):
+def test_the_last_release_continues_a_forced_new_cluster(last_release: str, tmp_path: Path):
     with running("trioetcd", tmp_path, peer_url=PEER_URL) as server:
         server.etcdctl("put", "before", "1")
         server.etcdctl("member", "add", "lost", f"--peer-urls=http://127.0.0.1:{free_port()}")
@@ -132,6 +132,8 @@ def test_the_last_release_replays_a_forced_new_cluster(last_release: str, tmp_pa
         server.restart()
         assert server.etcdctl("get", "--prefix", "").stdout.split() == ["after", "2", "before", "1"]
         assert len(server.etcdctl("member", "list").stdout.splitlines()) == 1
+        put = json.loads(server.etcdctl("put", "last", "3", "-w=json").stdout)
+        assert put["header"]["revision"] > 10**9
 
 
 def test_the_last_release_keeps_the_note_of_a_bumped_revision(last_release: str, tmp_path: Path):

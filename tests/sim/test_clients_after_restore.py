@@ -19,10 +19,10 @@ pytestmark = pytest.mark.slow
 JWT = {"tokens": JWTSettings("HS256", private_key=b"of all members, and of nobody else at all")}
 
 
-async def restore_all(cluster: Cluster, snapshot: bytes) -> None:
+async def restore_all(cluster: Cluster, snapshot: bytes, bump_revision: int | None = None) -> None:
     allow_two_histories(cluster)
     for member in cluster.members:
-        await restore_member(member, snapshot, None)
+        await restore_member(member, snapshot, bump_revision)
     for member in cluster.members:
         member.boot()
     for member in cluster.members:
@@ -88,7 +88,7 @@ def test_a_member_that_lags_waits_for_the_entry_of_a_token(kind):
 
 
 @pytest.mark.parametrize("relist", [False, True])
-@pytest.mark.parametrize("way", ["restore", "force"])
+@pytest.mark.parametrize("way", ["restore", "restore without a jump", "force"])
 def test_a_watch_notices_that_its_position_is_gone(way, relist):
     async def play(cluster: Cluster) -> None:
         survivor, *others = cluster.members
@@ -103,14 +103,15 @@ def test_a_watch_notices_that_its_position_is_gone(way, relist):
                 seen = (await client.put("w/lost", number)).revision
             while (await anext(watch)).revision < seen:
                 pass
-            if way == "restore":
-                await restore_all(cluster, snapshot)
+            has_jump = way != "restore without a jump"
+            if way != "force":
+                await restore_all(cluster, snapshot, None if has_jump else 0)
             else:
                 allow_two_histories(cluster)
                 for member in others:
                     await damage(member)
                 await force(survivor)
-            assert ((await client.put("w/new", "")).revision > seen) == (way == "restore")
+            assert ((await client.put("w/new", "")).revision > seen) == has_jump
             with trio.fail_after(30):
                 if relist:
                     assert [kv.key for kv in (await anext(watch)).listing] == [b"w/new"]

@@ -395,10 +395,10 @@ class Watching[T](Streaming):
     async def _check_position(self) -> None:
         """Raise RevisionWentBack if the store is behind the watch, which was just confirmed.
 
-        That happens after a restore without a jump, or `--force-new-cluster` on a member that was
-        behind, and the watch would be silent until its position.  The confirming member may only
-        be behind the others, so a linearizable read decides.  Another history that has already
-        passed the position cannot be told from the old one; see `CacheWatch`.
+        That happens after a restore without a jump, or etcd's `--force-new-cluster` on a member
+        that was behind, and the watch would be silent until its position.  The confirming member
+        may only be behind the others, so a linearizable read decides.  Another history that has
+        already passed the position cannot be told from the old one; see `CacheWatch`.
         """
         revision = min(self.next_revision - 1, self._seen_revision)  # it may start in the future
         if self._store_revision >= revision:

@@ -13,12 +13,13 @@ import pytest
 import trio
 
 from tests.actors.backup.world import StampingDirectory, World, true_time
+from tests.sim.damage.healing import damage, force
 from trioetcd.actors.apply.operation import tag_of
 from trioetcd.actors.auth.tokens import ANONYMOUS, Principal
 from trioetcd.actors.backup import access, actor, shipping, unshipped
 from trioetcd.actors.backup.destination import DestinationError, FileLocked
 from trioetcd.actors.backup.entry_reader import read_entries
-from trioetcd.actors.backup.layout import LOG, SNAPSHOT
+from trioetcd.actors.backup.layout import LOG, RESTORED_FROM, SNAPSHOT
 from trioetcd.actors.snapshot.actor import Retention, Snapshotter
 from trioetcd.cli.errors import CommandFailed
 from trioetcd.cli.moments import At
@@ -668,3 +669,35 @@ def test_clocks_that_are_a_month_ahead_at_startup_remove_nothing(world, monkeypa
 
     world.run(25, play, members=1)
     assert world.state_at(3) == (3, world.states[3])
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("is_behind", [False, True])
+def test_a_force_that_removes_voters_begins_a_history_that_succeeds_the_old_one(world, is_behind):
+    """The cluster descends from a restore, of which the survivor knows nothing."""
+
+    async def play(world):
+        nonlocal before, after
+        survivor, *_ = members = world.cluster.members
+        before = await world.write(5)
+        (world.directory / world.chain.history.name / f"{RESTORED_FROM}abc").touch()
+        await trio.sleep(access.CHECK_INTERVAL)  # until the followers know the history as theirs
+        if is_behind:
+            await damage(survivor)
+            before = await world.write(20)
+        for member in members:
+            await damage(member)
+        survivor.has_battery = True
+        await force(survivor)
+        members[:] = [survivor]
+        await trio.sleep(1)
+        after = await world.write(5)
+        assert survivor.node.parts.backup.access.own_histories == {(await world.status()).history}
+
+    before = after = 0
+    world.run(3, play)
+    old, new = world.archive.chains()
+    assert (old.head.revision, new.head.revision) == (before, after)
+    assert old.ancestor == new.ancestor == 0xABC
+    for revision in (before, after):
+        assert world.state_at(revision) == (revision, world.states[revision])

@@ -11,7 +11,7 @@ from tests.sim.damage.healing import damage, healings
 from tests.sim.damage.repairs import followers, scenario, until
 from trioetcd.actors.wal.disk import DiskFull
 from trioetcd.server.healing import identity
-from trioetcd.server.healing.evidence import Evidence, PeersWithData, RealCluster
+from trioetcd.server.healing.evidence import DroppedLog, Evidence, PeersWithData, RealCluster
 from trioetcd.server.healing.identity import Identity, read_identity, store_identity
 from trioetcd.testing.disk import SimulatedDisk
 
@@ -37,7 +37,9 @@ def test_a_healing_is_recorded_durably_on_a_full_disk(seed):
 def test_all_kinds_of_evidence_are_read_back():
     urls = ("http://a:2380", "http://b:2380")
     real, peers = RealCluster("outgrown", 2, urls, {1: urls, 2: ()}), PeersWithData(9, urls)
-    evidence = Evidence(True, (7,), (6,), {2: frozenset({1})}, real, peers, is_outvoted=True)
+    evidence = Evidence(
+        True, (7,), (6,), {2: frozenset({1})}, real, peers, True, DroppedLog(3, 4, 2, 9)
+    )
     stored = Identity(1, 2, evidence=evidence)
     assert stored.evidence.to_json().keys() == vars(Evidence()).keys()
     assert read_identity(full_disk(stored), PATH) == stored

@@ -12,7 +12,9 @@ from tests.server.peer.cluster import PATIENCE, Cluster, Member, three_members
 from tests.server.startup.storage import open_storage
 from tests.wire.ports import LinesLog
 from trioetcd import StartError
+from trioetcd.actors.backend.buckets import KEY
 from trioetcd.actors.backend.engine import MemoryEngine
+from trioetcd.actors.mvcc.rows import key_of
 from trioetcd.actors.raft.types import Entry, EntryType
 from trioetcd.server.config.node_settings import NodeSettings
 from trioetcd.server.node.ports import PeerTLS
@@ -21,6 +23,7 @@ from trioetcd.server.node.seams import NodeSeams, real_databases, real_seams
 from trioetcd.server.startup.start import StartupHooks, start_node
 from trioetcd.testing.disk import SimulatedDisk
 from trioetcd.wire.net.memory_network import MemoryNetwork
+from trioetcd.wire.pb import etcdserverpb
 
 
 def wipe(member: Member) -> None:
@@ -77,16 +80,16 @@ def test_a_forced_new_cluster_keeps_entries_beyond_its_commit_index():
     )
     storage = open_storage(settings, disk)
     committed = storage.hard_state.commit
-    acknowledged = Entry(EntryType.NORMAL, 1, committed + 1, b"perhaps")
+    request = etcdserverpb.InternalRaftRequest(put=etcdserverpb.PutRequest(key=b"perhaps"))
+    acknowledged = Entry(EntryType.NORMAL, 1, committed + 1, request.SerializeToString())
     storage.log_writer.append([acknowledged], storage.hard_state)
     storage.log_writer.write()
     storage.log_writer.sync()
     disk.kill()
     alone = open_storage(replace(settings, force_new_cluster=True), disk)
-    assert acknowledged in alone.entries
-    assert (
-        alone.hard_state.commit == alone.entries[-1].index == committed + 1 + 4
-    )  # 2 removed, an era
+    assert [key_of(row) for _, row in alone.backend.scan(KEY)] == [b"perhaps"]
+    # The force removes two members, begins an era, and notes the jump.
+    assert alone.hard_state.commit == alone.backend.applied_index == committed + 1 + 5
 
 
 @pytest.mark.slow

@@ -280,15 +280,20 @@ async def test_a_member_that_was_sent_no_entry_of_its_own_addition(autojump_cloc
 
 @pytest.mark.slow
 async def test_the_next_startup_completes_it_after_a_crash_at_any_point(autojump_clock):
-    """With the flag; and without, the log is the old one or the new one, never half of it."""
+    """The log is the old one or the new one, never half of it.
+
+    This force removes no voter; tests/sim/test_forced_jump.py interrupts one that does.
+    """
     async with three_members() as cluster:
         await (await cluster.leader()).caller.put(b"kept")
-        learner = await add_member(cluster, "d", learner=True)
         await cluster.settled()
-        own = learner.node.member_id
+        voter = cluster.members["a"]
+        own, *others = (one.node.member_id for one in cluster.members.values())
         await kill_all(cluster)
-        old = log_of(learner)
-    settings = replace(learner.settings, force_new_cluster=True)
+        learner = addition(Named(7, ("http://x:1",), True))
+        extend(voter, [*map(ConfChange.removal, others), learner], committed=True)
+        old = log_of(voter)
+    settings = replace(voter.settings, force_new_cluster=True)
     ended = False
     operations = 0
     while not ended:
@@ -307,12 +312,12 @@ async def test_the_next_startup_completes_it_after_a_crash_at_any_point(autojump
         found = recover(disk, WAL, SNAP)
         whole = found.entries[: len(old.entries)]
         assert whole == old.entries
-        assert len(found.entries) - len(old.entries) in (0, 6), "1 promoted, 3 removed, a new era"
+        assert len(found.entries) - len(old.entries) in (0, 3), "1 removed, a new era"
         for _ in range(2):
             again = open_storage(settings, disk)
             disk.kill()
             assert again.member_id == own
-            assert len(again.entries) == len(old.entries) + 6
+            assert len(again.entries) == len(old.entries) + 3
             assert again.hard_state.commit == again.entries[-1].index
         operations += 1
     assert operations > 10
@@ -345,4 +350,4 @@ def test_the_whole_log_is_committed_in_a_new_term_under_a_permitted_id(term, rem
     assert (own == 1) == (removed != 1)
     assert log[:1] == entries
     assert {entry.term for entry in log[1:]} == {term + 1}
-    assert hard_state == HardState(term + 1, own, log[-1].index)
+    assert hard_state == HardState(term + 1, own, log[-2].index)  # the last one notes the jump

@@ -19,7 +19,7 @@ from tests.sim.damage.images import Image
 from tests.sim.operators.procedures import Operator
 from tests.sim.operators.site import Machine, Site
 from tests.sim.operators.stories import roll_back, wipe
-from tests.sim.restores import restore_member
+from tests.sim.restores import restore_from_own_log, restore_member
 from trioetcd.wire.support.tasks import background_tasks
 
 STEP_SECONDS = 2.0  # between two steps, in which clients keep writing
@@ -172,10 +172,18 @@ class LiteralOperator:
         self._start(self._theirs or self._own)
         await trio.sleep(STEP_SECONDS)
 
-    @_on("start the former voters again")
-    async def start_own_side(self) -> None:
+    @_on(
+        "restore the former voters with a jump of the revision (see `trioetcd manual recovery "
+        "'Take a force back'`)"
+    )
+    async def restore_own_side(self) -> None:
         await self.stop_own_side()  # a simulated process does not exit when it is removed
-        self._start(self._own)
+        await restore_from_own_log(self._this.member)
+        self._this.start()
+        await until(lambda: self._this.member.node)
+        forced = self._theirs[0].member._nodes[-1].parts.store.revision
+        assert self._this.member.node.parts.store.revision > forced
+        await self.join_survivor()
 
     @_on("start those that were in that cluster", "start the emptied ones")
     async def start_returning(self) -> None:

@@ -19,12 +19,14 @@ import pytest
 import trio
 
 from tests.actors.backup.world import World
+from tests.free_port import free_port
 from tests.polling import until
 from tests.seams import open_cluster, open_node
 from tests.system.power.drives import MOUNT_OPTIONS, Drive, open_drive
 from trioetcd import NodeSettings, StartError
 from trioetcd.actors.snapshot.actor import Retention
 from trioetcd.cli.util.main import util
+from trioetcd.server.offline.revision_jump import BUMP
 from trioetcd.server.startup import spare_database
 
 KEYS = 10
@@ -206,6 +208,25 @@ async def test_the_work_of_a_member(drive, writeback, work, monkeypatch):
     for image in images:
         drive.boot(image)
         await check_member(settings, 0 if work == "bootstrap" else KEYS)
+
+
+@pytest.mark.parametrize("has_wal_dir", [False, True])
+async def test_the_jump_of_a_force(drive, writeback, has_wal_dir):
+    settings = settings_on(drive, has_wal_dir=has_wal_dir)
+    await fill(settings)
+    listening = replace(settings, joinable=True, peer_urls=(f"http://127.0.0.1:{free_port()}",))
+    async with open_node(listening) as node, node.client() as client:
+        await client.cluster.add(f"http://127.0.0.1:{free_port()}")
+    forced = replace(settings, force_new_cluster=True)
+    with images_of_steps(drive, writeback, drive.path, steps=8) as images:
+        async with open_node(forced):
+            pass
+    for image in images:
+        drive.boot(image)
+        async with open_node(forced) as node:
+            assert node.parts.store.revision > BUMP
+        (settings.data_dir / "member/before-force.db").unlink()
+        await check_member(settings)
 
 
 @pytest.mark.parametrize("cause", ["behind", "damaged", "wiped"])

@@ -19,6 +19,8 @@ Neither a restart nor the other machine's silence ends a finding.  Only a later 
 (`decision/records.py`), or an operator who deletes the file, starts the member with
 `--force-new-cluster`, or restores or empties the data directory.
 
+A force that drops the log leaves `dropped_log`, which shows the former members that have more.
+
 Pure.
 """
 
@@ -47,6 +49,24 @@ class PeersWithData(NamedTuple):
     urls: tuple[str, ...]
 
 
+class DroppedLog(NamedTuple):
+    """How far the log had come that `--force-new-cluster` has dropped."""
+
+    commit: int
+    last_index: int  # before the entries of the force
+    last_term: int
+    end: int  # the index after which the new log begins
+
+    def may_lack(self, index: int, their_last_term: int) -> bool:
+        """Whether it may have lacked an entry up to `end` that another member has committed.
+
+        A log has all that its last leader's predecessors have committed (Raft thesis §3.6).  But a
+        later leader may have replaced the entries that were not known to be committed.
+        """
+        is_outdated = their_last_term > self.last_term
+        return (self.commit if is_outdated else self.last_index) < index <= self.end
+
+
 @dataclass(frozen=True)
 class Evidence:
     """The findings that the module's docstring lists.  Their names are the keys in the file."""
@@ -61,6 +81,7 @@ class Evidence:
     real_cluster: RealCluster | None = None
     peers_with_data: PeersWithData | None = None
     is_outvoted: bool = False  # set and cleared by `integrity/majority.py`
+    dropped_log: DroppedLog | None = None
 
     def to_json(self) -> dict[str, object]:
         """Only the fields that are set, so that the file usually fits into one sector."""
@@ -88,4 +109,5 @@ class Evidence:
             real,
             peers,
             fields.get("is_outvoted", False),
+            DroppedLog(*fields["dropped_log"]) if "dropped_log" in fields else None,
         )

@@ -22,6 +22,7 @@ from trioetcd.server.api.pages.endpoints import ClientPages, Page, made_late
 from trioetcd.server.api.pages.peer_check import PeerCheck
 from trioetcd.server.api.services.joining import JoiningService
 from trioetcd.server.api.services.maintenance import transfer_leadership
+from trioetcd.server.healing.decision.remedies import FORCED_OUT
 from trioetcd.server.node.components import Components
 from trioetcd.server.node.duties.founders import NEW_FOUNDERS, is_last_founder, other_founders
 from trioetcd.server.node.embedded_node import (
@@ -33,7 +34,7 @@ from trioetcd.server.node.services import Services
 from trioetcd.server.node.transport import Transport
 from trioetcd.server.node.tree import build_tree
 from trioetcd.server.peer.links import FAREWELL_TIMEOUTS
-from trioetcd.server.peer.protocol import ForcedOut, Removed
+from trioetcd.server.peer.protocol import Removed
 from trioetcd.wire.errors import EtcdError, TimeoutLeaderTransfer
 from trioetcd.wire.support.log import Log
 from trioetcd.wire.support.tasks import (
@@ -178,7 +179,7 @@ class RunningNode:
         if self._departure is not _Departure.STAYING:
             return "the member has left the cluster"
         if self._is_forced_out:
-            return f"{ForcedOut.text}, which gives up the forced cluster's writes"
+            return f"{Removed.text} {FORCED_OUT}"
         remedy = f"delete its data directory {self.parts.settings.data_dir or ''}".rstrip()
         if self.parts.settings.replica and self.parts.settings.data_dir is None:
             remedy = "start it again"

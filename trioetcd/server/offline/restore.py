@@ -168,7 +168,7 @@ def write_member(
     ):
         revision, bump = _fill(engine, source, members, task, check)
     if bump:
-        _log_jump(revision, bump, log)
+        log_jump(revision, bump, log)
     with _owning_log(task, disk, remove_tree, log):
         before_rename(_write_log(task, members, disk, f"{unfinished}/snap"))
         disk.rename(unfinished, f"{task.data_dir}/member")
@@ -277,14 +277,14 @@ def _fill(
     revision = max(parse_row_key(row)[0] for row in (newest, compacted))
     if (bump := task.bump_revision) is None:
         bump = snapshot_jump(revision, len(members), task.unix_seconds)
-    compaction = _bumped(revision, bump)
+    compaction = bumped_rows(revision, bump)
     auth_revision = int.from_bytes(engine.get(AUTH, AUTH_REVISION) or b"", "big")
     new_rows = _new_cluster_rows(members, compaction, auth_revision + AUTH_BUMP)
     store_rows(engine, new_rows, append_only=False)
     return revision, bump
 
 
-def _bumped(revision: int, amount: int) -> list[Row]:
+def bumped_rows(revision: int, amount: int) -> list[Row]:
     """The rows that make the store start at a later revision, with everything before it compacted.
 
     etcdutl also writes an empty change at that revision.  We do not, because members that were
@@ -298,7 +298,7 @@ def _bumped(revision: int, amount: int) -> list[Row]:
     return [(name, row_key(bumped, 0)) for name in (SCHEDULED_COMPACTION, BUMPED_REVISION)]
 
 
-def _log_jump(revision: int, amount: int, log: Log) -> None:
+def log_jump(revision: int, amount: int, log: Log) -> None:
     bumped = revision + amount
     log.info(
         "bumping latest revision",

@@ -172,7 +172,10 @@ class Removed(Refused):
 
 
 class ForcedOut(Removed):
-    """The caller was removed, and has committed writes that this member's log lacks."""
+    """The caller was removed, and has committed writes that this member's log lacks.
+
+    All releases recognize this refusal by its whole text.  The caller shows `remedies.FORCED_OUT`.
+    """
 
     text = (
         f"{Removed.text} by --force-new-cluster on a member that lacks some of its writes: keep "

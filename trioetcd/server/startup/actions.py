@@ -23,7 +23,7 @@ from trioetcd.actors.wal.writer import LogWriter
 from trioetcd.server.config.node_settings import NodeSettings
 from trioetcd.server.errors import StartError, as_start_error, creating_log
 from trioetcd.server.healing.beginning import seed_in
-from trioetcd.server.healing.evidence import Evidence
+from trioetcd.server.healing.evidence import DroppedLog, Evidence
 from trioetcd.server.healing.identity import Identity
 from trioetcd.server.integrity.rebuild import CannotRebuild, Rebuilder
 from trioetcd.server.integrity.repair import without_peers
@@ -44,6 +44,7 @@ class Situation:
     state: DiskState
     rng: random.Random
     log: Log
+    unix_seconds: float = 0.0  # the time of the startup, for the jump of a force
 
 
 def open_storage(plan: Plan, situation: Situation) -> Storage:
@@ -52,6 +53,8 @@ def open_storage(plan: Plan, situation: Situation) -> Storage:
         situation.directory.cleanup.after_planning(partial(_may_install, situation))
         storage = _ACTIONS[plan.action](plan, situation)
         on_failure.callback(storage.log_writer.close)
+        if storage.has_unfinished_force:
+            storage = _finish_force(storage, situation)
         storage.is_copy = situation.state.is_copy_of_voter
         storage.record_identity()
         on_failure.pop_all()
@@ -122,7 +125,8 @@ def force(plan: Plan, situation: Situation) -> Storage:
         _rebuild_database(situation, recovered)
     storage = _continue_log(situation, recovered)
     identity = storage.identity
-    identity.evidence = Evidence()  # the operator has chosen these data
+    # The operator has chosen these data, which ends all findings about other machines.
+    identity.evidence = Evidence(dropped_log=identity.evidence.dropped_log)
     alone = go_on_alone(
         identity.member_id,
         situation.settings.peer_urls,
@@ -145,11 +149,25 @@ def force(plan: Plan, situation: Situation) -> Storage:
     writer = storage.log_writer
     for name in writer.replace(identity.metadata, position, alone.entries, alone.hard_state):
         situation.log.info("purged", file=name)
-    return replace(
+    forced = replace(
         storage,
         entries=alone.entries,
         hard_state=alone.hard_state,
         alone_until=alone.hard_state.commit,
+    )
+    if forced.has_unfinished_force:
+        last = storage.entries[-1] if storage.entries else storage.snapshot
+        commit = max(storage.hard_state.commit, storage.backend.applied_index)
+        dropped = DroppedLog(commit, last.index, last.term, alone.entries[-1].index)
+        identity.evidence = Evidence(dropped_log=dropped)
+    return forced
+
+
+def _finish_force(storage: Storage, situation: Situation) -> Storage:
+    from trioetcd.server.startup.forced_jump import finish_force  # rarely used
+
+    return finish_force(
+        storage, situation.settings, situation.unix_seconds, situation.rng, situation.log
     )
 
 

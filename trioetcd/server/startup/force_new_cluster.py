@@ -6,7 +6,8 @@ acknowledged writes.)
 
 The other members are removed by entries at the end of the log, so that a member that is added later
 and reads the whole log has the same membership.  Each entry is first applied to a copy of the
-membership and of raft's configuration.
+membership and of raft's configuration.  If a voter is among those members, a last entry notes that
+the revision has to jump (`forced_jump.py`).
 Source: etcd server/etcdserver/bootstrap.go (createConfigChangeEnts); Raft thesis §4.
 """
 
@@ -33,6 +34,7 @@ from trioetcd.actors.raft.types import (
     SnapshotMetadata,
     conf_change_of,
 )
+from trioetcd.server.storage.storage import JUMP_NOTE
 from trioetcd.wire.errors import EtcdError
 from trioetcd.wire.replica_ids import is_replica_id
 
@@ -42,7 +44,7 @@ class LastMember:
     """The log of a member that continues alone."""
 
     member_id: int  # a new one if the old id was removed: ids are never used again
-    entries: list[Entry]  # after the snapshot; all committed
+    entries: list[Entry]  # after the snapshot; all are committed, except the note of a jump
     hard_state: HardState
     was_replica: bool
 
@@ -64,6 +66,8 @@ def go_on_alone(
     kept = [_applicable(entry, future, backend.applied_index) for entry in entries]
     is_replica = is_replica_id(own) and not future.configuration.is_voter(own)
     own = _permitted_id(own, peer_urls, future.membership)
+    configuration = future.configuration
+    removes_voter = any(one != own and configuration.is_voter(one) for one in configuration.members)
     changes = list(_changes(own, peer_urls, future))
     if not changes and kept == entries and future.membership.has_force_marker:
         return None
@@ -75,14 +79,16 @@ def go_on_alone(
     last_index, last_term = (
         (entries[-1].index, entries[-1].term) if entries else (snapshot.index, snapshot.term)
     )
+    commit = last_index + len(changes)
+    if removes_voter:  # every release refuses to remove the marker again, and changes nothing
+        changes.append(ConfChange(ConfChangeType.REMOVE_NODE, marker.id, JUMP_NOTE))
     # A new term distinguishes these entries from any that other members may have.
     term = max(hard_state.term, last_term) + 1
     kept += [
         Entry(change.entry_type, term, index, change.marshal())
         for index, change in enumerate(changes, last_index + 1)
     ]
-    committed = HardState(term, own, last_index + len(changes))
-    return LastMember(own, kept, committed, is_replica)
+    return LastMember(own, kept, HardState(term, own, commit), is_replica)
 
 
 class _Future:

@@ -221,7 +221,8 @@ async def _open(
     """Inspect, decide and act.  The entries that were read are freed when raft drops them."""
     _convert_restore_of_etcd(directory, log)
     facts = inspect(directory, settings)
-    situation = Situation(settings, directory, facts, classify(facts, settings), seams.rng, log)
+    state = classify(facts, settings)
+    situation = Situation(settings, directory, facts, state, seams.rng, log, seams.unix_seconds())
     situation = with_spare_database(situation)
     planner = Planner(situation, seams, hooks.report, is_embedded=hooks.is_embedded)
     own_ports = partial(serve_lobby_at, settings.peer_urls, seams.network, tls.server, log)

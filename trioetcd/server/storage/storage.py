@@ -17,6 +17,8 @@ from trioetcd.server.storage.data_directory import Paths
 from trioetcd.wire.go import show_size
 from trioetcd.wire.support.log import Log
 
+JUMP_NOTE = b"revision-jump"  # the context of an entry; see `startup/forced_jump.py`
+
 
 @dataclass
 class Storage:
@@ -49,6 +51,14 @@ class Storage:
     @property
     def snapshot_directory(self) -> str:
         return self.paths.snap
+
+    @property
+    def has_unfinished_force(self) -> bool:
+        """Whether the log ends with the note of a force, and no election has followed it."""
+        return any(
+            last.type and last.data.endswith(JUMP_NOTE) and last.term == self.hard_state.term
+            for last in self.entries[-1:]
+        )
 
     def record_end(self, end: LogEnd) -> None:
         """Record how far the log is synced.  Blocks."""

@@ -10,6 +10,7 @@ from trioetcd.cli.tools.monitor.cluster_facts import ClusterFacts, MemberFacts
 from trioetcd.server.healing.decision.remedies import (
     EMPTY_OWN_SIDE,
     FORGET_EVIDENCE,
+    IF_FORCE_IS_GIVEN_UP,
     RETURN_TOGETHER,
     STOP_OTHER_SIDE,
 )
@@ -75,8 +76,9 @@ _RULES = {
         "has removed the other members from its list, but has no leader",
         "# if it was started with --force-new-cluster by mistake, stop it; otherwise stop them; "
         "either gives up the writes that only the stopped side has",
+        f"# {IF_FORCE_IS_GIVEN_UP}",
     ),
-    "forced-apart": _SEPARATE,
+    "forced-apart": (*_SEPARATE, f"# {IF_FORCE_IS_GIVEN_UP}"),
     "diverged": _SEPARATE,
 }
 STOPS_CLIENTS = ("older-history", "outgrown")

@@ -6,6 +6,7 @@ from trioetcd.cli.ctl.reasons import Cause, cause_of
 from trioetcd.cli.tools.doctor.disk_space import FULL_DISK, is_aside, is_repairing
 from trioetcd.cli.tools.doctor.findings import Finding, Severity, name_of
 from trioetcd.cli.tools.monitor.cluster_facts import ClusterFacts, MemberFacts
+from trioetcd.server.healing.decision.remedies import IF_FORCE_IS_GIVEN_UP
 
 BEHIND_ENTRIES, BEHIND_SECONDS = 5_000, 2.0
 _OLD_DATA = "# it serves stale data to serializable reads"
@@ -30,6 +31,7 @@ def _trouble(one: MemberFacts, facts: ClusterFacts) -> tuple[str, ...]:
             f"its cluster id is {one.status.header.cluster_id:x}, as after --force-new-cluster",
             "# stop one of the two clusters; keep its data, which may have writes that "
             "the other lacks",
+            f"# {IF_FORCE_IS_GIVEN_UP}",
         )
     if is_aside(one):
         return "is low on disk space", lag, FULL_DISK, "# it catches up when there is space"

@@ -31,6 +31,7 @@ from trioetcd.actors.cluster.view import ClusterView, witnesses_needed
 from trioetcd.actors.raft.types import NodeID
 from trioetcd.server.healing.decision.facts import Own, Peer, Testimony
 from trioetcd.server.healing.decision.remedies import (
+    IF_FORCE_IS_GIVEN_UP,
     STOP_OTHER_SIDE,
     how_to_keep_own_data,
     how_to_return,
@@ -55,6 +56,7 @@ _LEFTOVER = (
 _REMOVED_BY_LEADERLESS = (
     "a member without a leader does not list this one any more, so this one keeps running: if that "
     "member was forced or left out of a rollback by mistake, stop it; otherwise stop this member"
+    f"; {IF_FORCE_IS_GIVEN_UP}"
 )
 _DISOWNED = Verdict(
     Action.KEEP_APART,
@@ -118,6 +120,7 @@ def _why_successor_refuses(own: Own, witness: NodeID, urls: Sequence[str]) -> st
         f"its data have another history than those of {witness:x} at {','.join(urls)}: a member of "
         "the cluster in which this one ran before is still running, so this member refuses clients "
         f"while that cluster has a leader: {STOP_OTHER_SIDE}; {how_to_return(own)}"
+        + (f"; {IF_FORCE_IS_GIVEN_UP}" if own.evidence.dropped_log else "")
     )
 
 
@@ -304,6 +307,9 @@ def compare_removed_member(own: Own, peer: Peer) -> Verdict | None:
         return None
     if peer.id in peer.standing.voters and not own.active_leader:
         return refuse("removed", RemovedWithoutLeader())
+    dropped, theirs = own.evidence.dropped_log, peer.standing
+    if dropped and dropped.may_lack(theirs.last_request[0], theirs.last_entry[0]):
+        return refuse("forced-out", ForcedOut())
     if peer.has_other_writes is None:
         return ask(Question.WRITES)
     return refuse("forced-out", ForcedOut()) if peer.has_other_writes else None

@@ -19,6 +19,17 @@ FORCE_LATEST = (
     "stop all members, restart the member with the latest data with --force-new-cluster, and let "
     "the others join it with empty data directories, which gives up the writes that it lacks"
 )
+# A forced member's revision has jumped, so its fencing tokens would stay above all later ones.
+_RESTORE_OTHERS = (
+    "restore the former voters with a jump of the revision (see "
+    "`trioetcd manual recovery 'Take a force back'`)"
+)
+IF_FORCE_IS_GIVEN_UP = f"if you give up a forced member that has served clients, {_RESTORE_OTHERS}"
+FORCED_OUT = (
+    "by --force-new-cluster on a member that lacks some of its writes: keep this member's data "
+    f"directory; to continue with these writes instead, stop the forced cluster, and "
+    f"{_RESTORE_OTHERS}, which gives up the forced cluster's writes"
+)
 STOP_OTHER_SIDE = (
     "to keep this member's data and give up that cluster's writes, stop the machines that have "
     "that cluster's data, and move their data directories away"

@@ -27,7 +27,9 @@ from trioetcd.server.peer.protocol import (
     MESSAGES,
     TUNNEL,
     Objection,
+    Removed,
     UnlistedURL,
+    is_removal,
     process_in,
 )
 from trioetcd.wire.errors import BadURL, EtcdError, NoAnswer, Unanswered
@@ -257,4 +259,5 @@ def failure_of_call(error: EtcdError) -> DialFailure:
     is_response = isinstance(error, Unanswered) or not isinstance(error, NoAnswer | TimedOut)
     is_rejected = is_response and not isinstance(error, NotGRPC)
     step = DialStep.ADMISSION if is_rejected else DialStep.RESPONSE
-    return DialFailure(step, str(error), Objection.of(error))
+    text = Removed.text if is_removal(error) else str(error)  # the member's exit has the remedy
+    return DialFailure(step, text, Objection.of(error))

@@ -5,9 +5,9 @@ from dataclasses import replace
 import pytest
 import trio
 
-from tests.cli.tools.doctor.advice.operator import Operator, operate
+from tests.cli.tools.doctor.advice.operator import JOIN, Operator, operate
 from tests.sim.damage.healing import damage
-from tests.sim.restores import restore_member, snapshot_of
+from tests.sim.restores import restore_from_own_log, restore_member, snapshot_of
 
 pytestmark = pytest.mark.slow
 
@@ -339,13 +339,20 @@ def test_a_member_that_was_forced_by_mistake_is_stopped():
         await operator.expect(
             "m3:2380 has removed the other members",
             "m3 knows of no leader",
-            advice=["--force-new-cluster by mistake"],
+            "the members' data could not be compared",
+            advice=["--force-new-cluster by mistake", "restore the former voters with a jump"],
         )
         operator.give_up("m3", announced="gives up the writes that only the stopped side has")
+        token = operator["m3"].node.parts.store.revision
         await operator.wipe("m3")
-        operator.start("m3", force_new_cluster=False)
-        await operator.expect("m3 has recovered lost log entries")
+        await operator.writers.pause()
+        await operator.stop("m1", "m2")
+        await restore_from_own_log(operator["m1"])
+        await operator.wipe("m2")
+        await operator.restart("m1", joinable=True)
+        await operator.restart("m2", "m3", join=JOIN, force_new_cluster=False)
         await operator.expect_value("value", "m3")
+        assert operator["m3"].node.parts.store.revision > token
 
     operate(play)
 
