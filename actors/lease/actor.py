@@ -3,18 +3,20 @@
 Inbox     16,384 calls, each with a batch of queries; more are refused.
 Waits on  raft, to propose LeaseRevoke and LeaseCheckpoint, in tasks of their own: a renewal
           waits for the log only where the log must decide first.
-Restarts  yes: the queue is refilled from the table, and every TTL starts anew.
+Restarts  yes: the queue is refilled from the table, and short TTLs start anew.
 """
 
 from collections import deque
 from collections.abc import Awaitable, Callable, Iterable, Sequence
 from dataclasses import dataclass, field, replace
+from itertools import islice
 from typing import Protocol
 
 import trio
 
 from trioetcd.actors.kernel import ActorStopped, Call, Inbox, Notice, Reply
 from trioetcd.actors.lease.queue import NEVER, LeaseQueue
+from trioetcd.actors.lease.soft_checkpoints import SoftCheckpoints
 from trioetcd.actors.lease.table import LeaseChanges, LeaseID, LeaseTable
 from trioetcd.actors.mvcc.step_limits import SORTED_ITEMS, sort_in_slices
 from trioetcd.wire.errors import (
@@ -30,6 +32,9 @@ INBOX_CALLS = 16_384  # a few for each connection
 REVOKES_IN_FLIGHT = 16  # proposals at a time; etcd's value
 CLEARS_PER_ENTRY = 1000  # leases whose checkpoint one entry resets
 MAX_WAITING_RENEWALS = 10_000  # renewals that wait for the log; more are refused
+# So many more may wait for each lease whose checkpoint is being cleared, since a client may renew
+# any number of leases at once.  A follower sends such a renewal twice.
+WAITING_PER_CLEAR = 2
 PAUSE_SECONDS = 0.1  # by which a step is late if the process has not run, as in a stalled sync
 
 type Propose = Callable[[str, bytes, int], Awaitable[tuple[int, bytes]]]
@@ -148,10 +153,16 @@ class RevokesAnswered(Notice):
 
 
 @dataclass(frozen=True, slots=True)
+class EtcdMembersChanged(Notice):
+    """The soft checkpoints may have to be cleared."""
+
+
+@dataclass(frozen=True, slots=True)
 class CheckpointAnswered(Notice):
     """A LeaseCheckpoint entry was applied or refused.  There is at most one at a time."""
 
-    lease_ids: tuple[LeaseID, ...]
+    request: etcdserverpb.LeaseCheckpointRequest
+    soft: etcdserverpb.SoftCheckpoints | None  # as `SoftCheckpoints.next_entry` has returned it
     error: EtcdError | None
 
 
@@ -166,6 +177,7 @@ class Lessor:
             "lessor", calls=INBOX_CALLS, packets=INBOX_CALLS, inline_steps=inline_steps
         )
         self.term: int | None = None  # the last known term, for a restarted actor
+        self.soft_checkpoints = SoftCheckpoints()
         self.expired_total = 0
         self.renewed_total = 0
 
@@ -185,6 +197,11 @@ class Lessor:
     def changed(self, changes: LeaseChanges) -> None:
         """Report what applied entries have done to leases."""
         self.inbox.notify(LeasesChanged(changes))
+
+    def note_etcd_members(self, is_mixed: bool) -> None:
+        """Report whether a member is known to run etcd."""
+        self.soft_checkpoints.set_mixed(is_mixed)
+        self.inbox.notify(EtcdMembersChanged())
 
     def lead(self, term: int) -> None:
         """This member has become leader, so its leases expire from this moment on."""
@@ -208,7 +225,7 @@ async def run_lessor(
 ) -> None:
     """Run the actor.  It only reads `table`.
 
-    `checkpoint_interval` is in seconds; None turns checkpoints off.
+    `checkpoint_interval` is in seconds; None turns etcd's checkpoints off.
     """
     queue = LeaseQueue(checkpoint_interval=checkpoint_interval)
     queue.load(table.leases())
@@ -220,7 +237,8 @@ async def run_lessor(
         while True:
             term = state.term
             if term is not None:
-                queue.promote(trio.current_time(), election_timeout)
+                now = trio.current_time()
+                queue.promote(now, election_timeout, state.soft.lead(term, now))
             try:
                 # Tasks of this nursery propose revokes and checkpoints; a new role cancels them.
                 async with trio.open_nursery() as role:
@@ -277,6 +295,7 @@ class _State:
     table: LeaseTable
     propose: Propose
     term: int | None = field(init=False)
+    soft: SoftCheckpoints = field(init=False)
     # Renewals of expired leases, which wait until the lease is revoked.
     overdue: dict[LeaseID, list[Query]] = field(default_factory=dict)
     # Renewals of leases whose checkpoint must be reset in the log first, and those whose reset has
@@ -290,7 +309,7 @@ class _State:
     waiting: int = 0  # number of renewals in the three dicts
 
     def __post_init__(self) -> None:
-        self.term = self.lessor.term
+        self.term, self.soft = self.lessor.term, self.lessor.soft_checkpoints
 
     @property
     def inbox(self) -> Inbox:
@@ -299,7 +318,9 @@ class _State:
     def next_deadline(self) -> float:
         """Return when something may be due.  Proposals under way wake the actor by a notice."""
         revoke = NEVER if self.to_revoke else self.queue.next_expiry
-        return revoke if self.is_checkpointing else min(revoke, self.queue.next_checkpoint)
+        if self.is_checkpointing:
+            return revoke
+        return min(revoke, self.queue.next_checkpoint, self.soft.next_due)
 
     def handle(self, messages: Iterable[object], now: float) -> None:
         for message in messages:
@@ -318,10 +339,10 @@ class _State:
                         self._refuse(self.overdue.pop(lease_id), LeaseNotFound())
                 case LeadershipChanged(term=term):
                     self.term = term
-                case CheckpointAnswered(lease_ids=lease_ids, error=error):
-                    self._finish_checkpoints(lease_ids, error, now)
-                case RevokesAnswered():
-                    pass  # the notice has woken the actor, which then starts more revokes
+                case CheckpointAnswered():
+                    self._finish_checkpoints(message, now)
+                case RevokesAnswered() | EtcdMembersChanged():
+                    pass  # the notice has woken the actor, which then proposes what is due
 
     # -- Queries
 
@@ -334,17 +355,20 @@ class _State:
                 query.settle(TimeLeft(left, ttl, list(keys)))
             elif queue.is_expired(lease_id, now):
                 self._defer(self.overdue, query)
-            elif queue.has_checkpoint(lease_id):
+            elif queue.has_checkpoint(lease_id) or self.soft.must_clear(lease_id):
+                queue.extend((lease_id,), now)  # it has come in time, however slow the log is
                 self._defer(self.to_clear, query)
             else:
                 ttl = queue.renew(lease_id, now)
+                self.soft.renewed(lease_id, now)
                 self.lessor.renewed_total += 1
                 query.settle(TimeLeft(ttl, ttl, []))
         except EtcdError as refusal:
             query.settle(refusal)
 
     def _defer(self, waiting: dict[LeaseID, list[Query]], query: Query) -> None:
-        if self.waiting >= MAX_WAITING_RENEWALS:
+        clears = len(self.to_clear) + len(self.clearing)
+        if self.waiting >= MAX_WAITING_RENEWALS + WAITING_PER_CLEAR * clears:
             raise TooManyRequests
         waiting.setdefault(query.lease_id, []).append(query)
         self.waiting += 1
@@ -396,25 +420,29 @@ class _State:
     # -- Checkpoints
 
     def start_checkpoint(self, now: float, term: int, nursery: trio.Nursery) -> None:
-        """Propose the next checkpoints, those that renewals wait for first."""
+        """Propose the next checkpoints of both kinds, those that renewals wait for first."""
         if self.is_checkpointing:
             return
         if self.to_clear:
-            for lease_id in list(self.to_clear)[:CLEARS_PER_ENTRY]:
+            for lease_id in list(islice(self.to_clear, CLEARS_PER_ENTRY)):
                 self.clearing[lease_id] = self.to_clear.pop(lease_id)
-            batch = [(lease_id, 0) for lease_id in self.clearing]
+            batch = self.queue.resets(self.clearing)
         else:
             batch = self.queue.due_checkpoints(now)
-        if batch:
+        soft = self.soft.next_entry(now, self.clearing)
+        if batch or soft is not None or self.clearing:
             self.is_checkpointing = True
-            nursery.start_soon(self._checkpoint, batch, term)
+            nursery.start_soon(self._checkpoint, batch, soft, term)
 
-    async def _checkpoint(self, batch: list[tuple[LeaseID, int]], term: int) -> None:
+    async def _checkpoint(
+        self, batch: list[tuple[LeaseID, int]], soft: etcdserverpb.SoftCheckpoints | None, term: int
+    ) -> None:
         request = etcdserverpb.LeaseCheckpointRequest(
             checkpoints=[
                 etcdserverpb.LeaseCheckpoint(ID=lease_id, remaining_TTL=remaining_ttl)
                 for lease_id, remaining_ttl in batch
-            ]
+            ],
+            soft=soft,
         )
         error: EtcdError | None = None
         try:
@@ -423,21 +451,22 @@ class _State:
             error = NotPrimaryLessor()  # the client then asks the member that leads
         except EtcdError as refusal:
             error = refusal
-        self.inbox.notify(CheckpointAnswered(tuple(lease_id for lease_id, _ in batch), error))
+        self.inbox.notify(CheckpointAnswered(request, soft, error))
 
-    def _finish_checkpoints(
-        self, lease_ids: tuple[LeaseID, ...], error: EtcdError | None, now: float
-    ) -> None:
+    def _finish_checkpoints(self, answer: CheckpointAnswered, now: float) -> None:
         self.is_checkpointing = False
-        if error is None:
-            self.queue.confirm_checkpoints(lease_ids)
-        else:
-            self.queue.postpone_checkpoints(lease_ids, now)
+        lease_ids = [checkpoint.ID for checkpoint in answer.request.checkpoints]
         cleared, self.clearing = self.clearing, {}
-        for queries in cleared.values():
-            if error is not None:
-                self._refuse(queries, error)
-                continue
-            for query in queries:
+        if answer.error is not None:
+            self.queue.postpone_checkpoints(lease_ids, now)
+            for queries in cleared.values():
+                self._refuse(queries, answer.error)
+            return
+        self.queue.confirm_checkpoints(lease_ids)
+        if answer.soft is not None:
+            self.soft.confirm(answer.soft)
+        for lease_id, queries in cleared.items():
+            # Renewals that have arrived meanwhile need no entry of their own.
+            for query in queries + self.to_clear.pop(lease_id, []):
                 self.waiting -= 1
                 self._serve(query, now)

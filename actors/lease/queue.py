@@ -4,15 +4,16 @@ Pure: callers pass the time, in seconds of a clock that does not jump.
 
 Only the primary lessor, which is on the leader, lets leases expire.  On other members they have no
 deadline.  Keep-alives are not replicated, so a new leader does not know when the last one came.  It
-restarts every lease with its TTL (or with what the last checkpoint left of it) plus an election
-timeout.  A lease may therefore live longer than its TTL, but never shorter.
+restarts every lease with its TTL plus an election timeout.  A checkpoint of etcd's kind, or a soft
+one (`soft_checkpoints.py`), replaces that TTL by what was left of it.  A lease may therefore live
+longer than its TTL, but never shorter.
 Source: etcd server/lease/lessor.go (Renew, Promote, revokeExpiredLeases,
 checkpointScheduledLeases), lease_queue.go.
 """
 
 import heapq
 import math
-from collections.abc import Callable, Iterable
+from collections.abc import Callable, Iterable, Mapping
 from dataclasses import dataclass
 
 from trioetcd.actors.lease.table import LeaseChanges, LeaseID
@@ -114,8 +115,10 @@ class LeaseQueue:
 
     # -- Leadership
 
-    def promote(self, now: float, extend: float) -> None:
+    def promote(self, now: float, extend: float, left: Mapping[LeaseID, float] = {}) -> None:
         """Become primary: every lease starts anew, `extend` seconds (an election timeout) longer.
+
+        The leases in `left` start with at most so many seconds.
 
         Many leases that start together would expire together and exceed the expiry rate.  So their
         deadlines are spread: none becomes earlier, and none is closer to the next than the rate
@@ -124,7 +127,7 @@ class LeaseQueue:
         invariant(not self.is_primary, "promoted twice")
         self.is_primary = True
         for lease in self._leases.values():
-            lease.deadline = now + extend + lease.start_ttl
+            lease.deadline = now + extend + min(lease.start_ttl, left.get(lease.lease_id, NEVER))
         if len(self._leases) >= SPREAD_FROM:
             self._spread()
         self._expiries.push_all((lease.deadline, lease) for lease in self._leases.values())
@@ -193,6 +196,10 @@ class LeaseQueue:
         """
         lease = self._find(lease_id)
         return lease.remaining_ttl > 0 or lease.has_checkpoint_proposed
+
+    def resets(self, lease_ids: Iterable[LeaseID]) -> list[tuple[LeaseID, int]]:
+        """Like `due_checkpoints`, for the resets that renewals of these leases need."""
+        return [(one, 0) for one in lease_ids if one in self._leases and self.has_checkpoint(one)]
 
     def remaining(self, lease_id: LeaseID, now: float) -> tuple[int, int]:
         """Return the seconds left, negative if overdue, and the granted TTL.  Raises as `renew`."""

@@ -238,6 +238,9 @@ class LeaseTable:
         for lease_id, lease in self._leases.items():
             yield lease_id, lease.ttl, lease.remaining_ttl
 
+    def ttls(self) -> dict[LeaseID, int]:
+        return {lease_id: lease.ttl for lease_id, lease in self._leases.items()}
+
     def keys_of(self, lease_id: LeaseID) -> list[bytes]:
         """Return the keys of a lease, in order.  Raises LeaseNotFound."""
         return sorted(self.unordered_keys_of(lease_id))

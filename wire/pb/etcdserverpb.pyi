@@ -952,20 +952,71 @@ class LeaseCheckpointRequest(_message.Message):
     DESCRIPTOR: _descriptor.Descriptor
 
     CHECKPOINTS_FIELD_NUMBER: _builtins.int
+    SOFT_FIELD_NUMBER: _builtins.int
     @_builtins.property
     def checkpoints(self) -> _containers.RepeatedCompositeFieldContainer[Global___LeaseCheckpoint]: ...
+    @_builtins.property
+    def soft(self) -> Global___SoftCheckpoints:
+        """Of trioetcd alone, far from etcd's numbers.  It changes nothing in the database."""
+
     def __init__(
         self,
         *,
         checkpoints: _abc.Iterable[Global___LeaseCheckpoint] | None = ...,
+        soft: Global___SoftCheckpoints | None = ...,
     ) -> None: ...
-    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    _HasFieldArgType: _TypeAlias = _typing.Literal["soft", b"soft"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["checkpoints", b"checkpoints"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["checkpoints", b"checkpoints", "soft", b"soft"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
 Global___LeaseCheckpointRequest: _TypeAlias = LeaseCheckpointRequest  # noqa: Y015
+
+@_typing.final
+class SoftCheckpoints(_message.Message):
+    """See actors/lease/soft_checkpoints.py.  Times are in seconds."""
+
+    DESCRIPTOR: _descriptor.Descriptor
+
+    APPLIED_INDEX_FIELD_NUMBER: _builtins.int
+    CLOCK_FIELD_NUMBER: _builtins.int
+    LEASES_FIELD_NUMBER: _builtins.int
+    REMAINING_TTLS_FIELD_NUMBER: _builtins.int
+    CLEARED_FIELD_NUMBER: _builtins.int
+    CLEARS_ALL_FIELD_NUMBER: _builtins.int
+    applied_index: _builtins.int
+    """of the leader when it proposed the entry"""
+    clock: _builtins.int
+    """for how long the leader had led by then"""
+    clears_all: _builtins.bool
+    @_builtins.property
+    def leases(self) -> _containers.RepeatedScalarFieldContainer[_builtins.int]: ...
+    @_builtins.property
+    def remaining_TTLs(self) -> _containers.RepeatedScalarFieldContainer[_builtins.int]:
+        """one for each of `leases`"""
+
+    @_builtins.property
+    def cleared(self) -> _containers.RepeatedScalarFieldContainer[_builtins.int]:
+        """leases"""
+
+    def __init__(
+        self,
+        *,
+        applied_index: _builtins.int = ...,
+        clock: _builtins.int = ...,
+        leases: _abc.Iterable[_builtins.int] | None = ...,
+        remaining_TTLs: _abc.Iterable[_builtins.int] | None = ...,
+        cleared: _abc.Iterable[_builtins.int] | None = ...,
+        clears_all: _builtins.bool = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["applied_index", b"applied_index", "cleared", b"cleared", "clears_all", b"clears_all", "clock", b"clock", "leases", b"leases", "remaining_TTLs", b"remaining_TTLs"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___SoftCheckpoints: _TypeAlias = SoftCheckpoints  # noqa: Y015
 
 @_typing.final
 class LeaseCheckpointResponse(_message.Message):

@@ -379,7 +379,7 @@ async def test_a_renewal_resets_the_checkpoint_before_it_is_answered(log, autoju
             assert answered == []
             log.gate.set()
         assert answered == [1000, 1000]
-        assert log.checkpointed()[1:] == [(301.0, [(7, 0)]), (311.0, [(7, 0)])]
+        assert log.checkpointed()[1:] == [(301.0, [(7, 0)])]
         assert list(log.table.leases()) == [(7, 1000, 0)]
 
 

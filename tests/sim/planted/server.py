@@ -383,8 +383,8 @@ LEASES = [
         "lease-shortened-by-election",
         EarlyExpiry,
         "actors/lease/queue.py",
-        "lease.deadline = now + extend + lease.start_ttl",
-        "lease.deadline = now + extend",
+        "now + extend + min(lease.start_ttl, ",
+        "now + extend + min(0, ",
         _focus("kill", members=1),
     ),
     _bug(
