@@ -153,7 +153,7 @@ A feature gate turns optional behaviour on or off, as in
 GATES = {
     "InitialCorruptCheck": "A starting member compares its data with its peers' before it serves.",
     "CompactHashCheck": "The leader compares the hashes that the members compute in compactions.",
-    "LeaseCheckpoint": "Leases keep their remaining time when the leader changes.",
+    "LeaseCheckpoint": "Remaining TTLs are also stored in the database, as in etcd.",
     "LeaseCheckpointPersist": "This gate requires `LeaseCheckpoint`, and has no further effect.",
 }
 

@@ -1,15 +1,21 @@
-"""Checkpoints pass a lease's remaining TTL from one leader to the next."""
+"""etcd's checkpoints pass a lease's remaining TTL from one leader to the next."""
 
 import pytest
 import trio
 
 from tests.server.peer.cluster import Cluster, Member, three_members
+from trioetcd.actors.lease import soft_checkpoints
 from trioetcd.server.node.tree import CHECKPOINT_SECONDS
 from trioetcd.wire.pb import etcdserverpb
 
 TTL = 700
 PASSED = CHECKPOINT_SECONDS + 10.0  # when one checkpoint has been written
 SLOW = {"heartbeat_interval": 1.0, "election_timeout": 10.0}  # seconds; fewer steps to simulate
+
+
+@pytest.fixture(autouse=True)
+def without_soft_checkpoints(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(soft_checkpoints, "LONG_TTL", TTL + 1)
 
 
 async def grant(cluster: Cluster) -> Member:

@@ -18,6 +18,7 @@ UNFINISHED_FILES = [
     *("log/1.tmp", "log/torn-end.tmp", "data/member/probe.tmp3"),
     *("data/fixtures/client/.key.pem.part", "data/fixtures/peer/.key.pem.old"),
     *(f"data/member/{name}.tmp" for name in ("identity", "log-end", "a.joined", "given-up")),
+    "data/member/lease-ttls.tmp",
     *(f"data/member/snap/{name}" for name in _IN_SNAP),
 ]
 UNFINISHED = UNFINISHED_FOLDERS + UNFINISHED_FILES

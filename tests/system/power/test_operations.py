@@ -33,7 +33,7 @@ KEYS = 10
 OWNER = 1234
 STEPS = ("link", "replace", "unlink", "mkdir", "chown", "fsync", "fdatasync")
 USUAL = re.compile(
-    r"member/(lock|identity|log-end)"
+    r"member/(lock|identity|log-end|lease-ttls)"
     r"|(member/)?wal/([-0-9a-f]+\.wal|torn-end|backup-histories)"
     r"|member/snap/(db|db\.lmdb(-lock|\.damaged)?|[-0-9a-f]+\.snap)"
     r"|(member|wal)\.(etcd|trioetcd)[.0-9]*/.*"

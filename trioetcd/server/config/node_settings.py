@@ -286,7 +286,7 @@ class NodeSettings:
     compaction: CompactionSettings = field(default_factory=CompactionSettings)
     # Defragment the database at startup if that frees at least this many bytes. 0 disables this.
     defrag_threshold_bytes: int = 0
-    # Record the remaining TTLs of leases, so that a new leader does not restart them.
+    # Store remaining TTLs in the database, as etcd can. Long TTLs survive elections without it.
     lease_checkpoints: bool = False
     strict_reconfig_check: bool = set_by(
         flag.switch(

@@ -23,10 +23,9 @@ from trioetcd.wire.errors import Refused, Status
 
 REREAD_SECONDS = 1.0  # at least, until a replica's next call reads an unreadable log again
 _UNREADABLE = (LogCorrupt, DecodeError, OSError)
-# The requests that a member makes at each startup, and logins.
-_WITHOUT_DATA = tuple(
-    map(tag_of, ("cluster_member_attr_set", "cluster_version_set", "v2", "authenticate"))
-)
+# The requests that a member makes by itself, at each startup or as time passes, and logins.
+_OWN_REQUESTS = "cluster_member_attr_set", "cluster_version_set", "v2", "lease_checkpoint"
+_WITHOUT_DATA = tuple(map(tag_of, (*_OWN_REQUESTS, "authenticate")))
 
 
 class RequestDigests:

@@ -76,6 +76,7 @@ from trioetcd.server.peer.protocol import Objection
 from trioetcd.server.storage.disk_meter import DiskMeter
 from trioetcd.server.storage.disk_policy import DiskPolicy, Peers
 from trioetcd.server.storage.disk_space import DiskSpace
+from trioetcd.server.storage.lease_file import LeaseFile
 from trioetcd.server.storage.snapshots import BackendSource
 from trioetcd.server.storage.state import ReplicatedState
 from trioetcd.server.storage.storage import Storage, log_quota, log_recovered
@@ -110,6 +111,7 @@ class Components:
         self._build_state()
         self._restore_raft()
         self._build_actors()
+        self._restore_soft_checkpoints()
         address = OwnAddress(
             storage.identity, self.membership, settings.peer_urls, settings.initial_peer_urls
         )
@@ -218,6 +220,18 @@ class Components:
             self.raft.status, self.membership, settings.election_timeout, self.backend.suspect
         )
 
+    def _restore_soft_checkpoints(self) -> None:
+        """Continue the remaining TTLs from before the startup, unless renewals may be lost."""
+        storage, soft = self.storage, self.lessor.soft_checkpoints
+        position = self.rows.applied_index, self.rows.applied_term
+        self.lease_file = LeaseFile(
+            soft, storage.disk, storage.paths, self.file_executor, self.backend.flush, self.log
+        )
+        soft.load(self.state.leases.ttls(), *position, self.started_at)
+        if self.settings.force_new_cluster or not self.lease_file.resume(*position):
+            soft.doubt(self.core.log.last_index)
+            self.lease_file.discard()
+
     def _build_links(self, address: OwnAddress, *, is_joining: bool) -> None:
         """Build the links to the other members, and let them follow the membership."""
         settings, storage, seams, log = self.settings, self.storage, self.seams, self.log
@@ -245,6 +259,7 @@ class Components:
                 initial_urls=_urls_of_other_members(settings) if dials_settings else (),
                 is_replica=membership.is_replica,
                 name_of=partial(_name_of, membership),
+                on_etcd_members=self.lessor.note_etcd_members,
                 fast_path=settings._fast_path,
             ),
             CatchUp(self.core, seams.disk, storage.log_writer.directory, seams.backend_executor),

@@ -13,6 +13,7 @@
     │  └─ outvoted          OutvotedState        saves differing keys before they are replaced
     ├─ derived              one_for_one, 5 in 60 s: rebuilt from the store
     │  ├─ lessor            Lessor               lets leases expire
+    │  ├─ lease-file        LeaseFile            saves the remaining TTLs of long leases
     │  ├─ watch-hub         WatchHub             sends events to watchers
     │  ├─ reads             Reads                waits for read indexes
     │  ├─ long-reads        _LongReads           reads long lists in slices
@@ -55,7 +56,7 @@ from trioetcd.actors.backend.commit_schedule import CommitSchedule
 from trioetcd.actors.kernel import Child, Strategy, Supervisor, TreeNode
 from trioetcd.actors.lease.actor import Lessor, run_lessor
 from trioetcd.actors.lease.ended import EndedLeases
-from trioetcd.actors.lease.table import LeaseChanges
+from trioetcd.actors.lease.table import LeaseChanges, LeaseTable
 from trioetcd.actors.mvcc.revision_times import RevisionTimes
 from trioetcd.actors.mvcc.store import Store
 from trioetcd.actors.raft.actor import RaftActor, run_raft
@@ -157,6 +158,7 @@ def durable(parts: Components, services: Services) -> list[Child]:
         parts.raft,
         parts.snapshotter,
         parts.lessor,
+        parts.state.leases,
         parts.hub,
         parts.store,
         parts.revision_times,
@@ -228,6 +230,7 @@ def derived(parts: Components) -> list[Child]:
 
     return [
         Child("lessor", lessor, inbox=parts.lessor.inbox),
+        Child("lease-file", parts.lease_file.run),
         Child("watch-hub", watch_hub, inbox=parts.hub.inbox),
         Child("reads", partial(run_reads, parts.reads), inbox=parts.reads.inbox),
         Child(
@@ -299,6 +302,7 @@ class AppliedListeners:
     raft: RaftActor
     snapshotter: Snapshotter
     lessor: Lessor
+    leases: LeaseTable
     hub: WatchHub
     store: Store
     revision_times: RevisionTimes
@@ -312,6 +316,7 @@ class AppliedListeners:
         index, term, revision, changes, conf_state, entries, results = progress
         self.snapshotter.applied(index, term, conf_state)
         self.revision_times.note(index, revision)
+        self.lessor.soft_checkpoints.applied(entries)
         if self.backup is not None:
             self.backup(index, term, revision, entries)
         if revision != self._revision:
@@ -326,6 +331,8 @@ class AppliedListeners:
 
     def leases_changed(self, changes: LeaseChanges) -> None:
         self.ended_leases.note(changes.revoked, self.store.revision)
+        index = self.store.backend.applied_index
+        self.lessor.soft_checkpoints.leases_changed(changes, index, trio.current_time())
         self.lessor.changed(changes)
 
     def installing(self, snapshot: SnapshotMetadata) -> None:
@@ -335,6 +342,8 @@ class AppliedListeners:
         self.snapshotter.snapshot_saved(snapshot.index)
         self.revision_times.begin(snapshot.index, self.store.revision)  # it has missed times
         self.ended_leases.clear()  # all leases were reported as revoked and granted again
+        position = snapshot.index, self.store.backend.applied_term
+        self.lessor.soft_checkpoints.load(self.leases.ttls(), *position, trio.current_time())
         self.hub.store_replaced(self.store)
         self.log.info("applied snapshot", **self._fields(snapshot))
 

@@ -125,9 +125,11 @@ class Links:
         release_of = self._kinds.etcd_release
         return {peer: release_of(peer) for peer in self._callers | self._wanted if release_of(peer)}
 
-    def _log_etcd_members(self) -> None:
-        """Log when the cluster becomes mixed, and when the last etcd member has left."""
+    def _report_etcd_members(self) -> None:
+        """Report when the cluster becomes mixed, and when the last etcd member has left."""
         before, self._logged_etcd = self._logged_etcd, list(self.etcd_members)
+        if self._logged_etcd != before:
+            self._settings.on_etcd_members(bool(self._logged_etcd))
         if self._logged_etcd and self._logged_etcd != before:
             self._settings.log.warning(
                 "the cluster has both etcd and trioetcd members; a mixed cluster is meant only "
@@ -272,7 +274,7 @@ class Links:
     def _reconcile(self, start_child: Callable[[Child], None]) -> None:
         """Start the missing links, and close those that are outdated or not wanted."""
         self._changed = trio.Event()
-        self._log_etcd_members()
+        self._report_etcd_members()
         wanted = {**self._callers, **self._wanted}
         self._other_urls = {peer: urls for peer, urls in self._other_urls.items() if peer in wanted}
         for peer, urls in self._other_urls.items():

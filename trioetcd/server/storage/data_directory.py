@@ -6,6 +6,7 @@ The layout is etcd's, with a few small files more:
     member/snap        the database, its link `db` (`actors/backend/database_link.py`), snapshots
     member/log-end     how far the log was synced (`actors/wal/log_end.py`)
     member/identity    the ids, and the origin of the history (`healing/identity.py`)
+    member/lease-ttls  the remaining TTLs of long leases (`lease_file.py`)
     member/ID.joined   see `DataDirectory.record_join`
 
 The small files describe the log and the database, and mean nothing without them.
@@ -59,6 +60,10 @@ class Paths:
     @property
     def identity(self) -> str:
         return f"{self.member}/identity"
+
+    @property
+    def lease_ttls(self) -> str:
+        return f"{self.member}/lease-ttls"
 
 
 @dataclass(frozen=True)

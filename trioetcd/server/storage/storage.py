@@ -14,6 +14,7 @@ from trioetcd.actors.wal.log_end import LogEnd, write_end
 from trioetcd.actors.wal.writer import LogWriter
 from trioetcd.server.healing.identity import Identity, read_identity, store_identity
 from trioetcd.server.storage.data_directory import Paths
+from trioetcd.server.storage.lease_file import remove_lease_file
 from trioetcd.wire.go import show_size
 from trioetcd.wire.support.log import Log
 
@@ -67,8 +68,10 @@ class Storage:
     def record_identity(self) -> None:
         """Write the two files that describe the log.  Blocks.
 
-        `log-end` comes last, because it is what shows that `identity` is from a later log.
+        `log-end` comes last, because it is what shows that other files are from a later log.
         """
+        if self.is_copy:  # the later log may have had renewals
+            remove_lease_file(self.disk, self.paths)
         if read_identity(self.disk, self.paths.identity) != self.identity:
             with suppress(DiskFull):  # the running member tries again
                 store_identity(self.disk, self.paths.identity, self.identity.encode())

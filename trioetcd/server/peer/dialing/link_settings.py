@@ -63,6 +63,7 @@ class LinkSettings:
     ] = ()  # of the other members, as the flags of a new member list them
     is_replica: Callable[[NodeID], bool] = lambda _: False
     name_of: Callable[[NodeID], str] = lambda _: ""  # for the log
+    on_etcd_members: Callable[[bool], None] = lambda _: None  # gets whether there are any
     fast_path: bool = True  # see `NodeSettings`
     turns: SnapshotTurns = field(default_factory=SnapshotTurns)
 

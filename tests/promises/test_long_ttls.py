@@ -1,0 +1,120 @@
+"""0.12.0 and etcd skip soft checkpoints, and no lease ends early because one of them has led."""
+
+import signal
+import time
+from pathlib import Path
+
+import pytest
+import trio
+
+from tests.polling import until
+from tests.promises.history import COMMITS
+from tests.promises.members import PATIENCE, client_of, replace
+from tests.system.cluster import Cluster, Member, cluster_of
+from trioetcd.actors.lease.soft_checkpoints import ROUND_SECONDS
+from trioetcd.server.storage.lease_file import SAVE_SECONDS
+from trioetcd.wire.pb import etcdserverpb
+
+pytestmark = [pytest.mark.realtime, pytest.mark.timeout(400)]
+
+LEASE, TTL = 7, 1200
+
+
+class Holder:
+    """Holds one lease with a key, and knows until when it was promised."""
+
+    def __init__(self, cluster: Cluster) -> None:
+        self._cluster = cluster
+        self._until = 0.0
+
+    async def _ask(self, method: str, request: bytes) -> bytes:
+        return await (await self._cluster.leader()).ask(f"/etcdserverpb.{method}", request)
+
+    async def grant(self) -> None:
+        self._until = time.monotonic() + TTL
+        grant = etcdserverpb.LeaseGrantRequest(ID=LEASE, TTL=TTL)
+        await self._ask("Lease/LeaseGrant", grant.SerializeToString())
+        put = etcdserverpb.PutRequest(key=b"k", lease=LEASE)
+        await self._ask("KV/Put", put.SerializeToString())
+
+    async def renew(self) -> None:
+        self._until = time.monotonic() + TTL
+        async with client_of(await self._cluster.leader()) as client:
+            await client.keep_alive_once(LEASE)
+
+    async def left(self) -> int:
+        """The leader's seconds, which have to cover the promise."""
+        async with client_of(await self._cluster.leader()) as client:
+            left = (await client.time_to_live(LEASE)).remaining
+        assert left >= int(self._until - time.monotonic())
+        return left
+
+
+def has_file(member: Member) -> bool:
+    return (member.home / "data/member/lease-ttls").exists()
+
+
+async def until_saved(*members: Member) -> None:
+    seconds = ROUND_SECONDS + SAVE_SECONDS + PATIENCE
+    await until(lambda: all(map(has_file, members)), seconds, "the checkpoints are saved")
+
+
+async def test_an_upgrade_and_the_way_back_keep_hashes_and_promises(sources, tmp_path: Path):
+    old_release = f"trioetcd:{sources[COMMITS['0.12.0']]}"
+    async with cluster_of(old_release, tmp_path) as cluster:
+        first, second, old = members = list(cluster.members.values())
+        holder = Holder(cluster)
+        for member in (first, second):
+            await replace(cluster, member, "trioetcd")
+        await cluster.move_leader(first)
+        await holder.grant()
+        await until_saved(first, second)
+        await cluster.move_leader(second)
+        assert await holder.left() < TTL - ROUND_SECONDS / 2
+        await cluster.alike()
+
+        await cluster.move_leader(old)  # which renews without a clear
+        await holder.renew()
+        await cluster.move_leader(first)
+        await holder.left()
+
+        await until(lambda: not any(map(has_file, members)), PATIENCE, "the files are gone")
+        await until_saved(first, second)
+        for member in members:
+            await member.end(signal.SIGTERM)
+        for kind in (old_release, "trioetcd"):  # the second finds the outdated files
+            cluster.kind = kind
+            assert has_file(first)
+            for member in (first, second):
+                member.start()
+            await (holder.renew() if kind == old_release else holder.left())
+            await cluster.alike()
+            for member in (first, second):
+                await member.end(signal.SIGTERM)
+        cluster.check_logs()
+
+
+@pytest.mark.parametrize("kind", ["etcd-3.4.23", "etcd-3.5.1"])
+async def test_etcd_applies_soft_checkpoints_and_ends_them_by_joining(kind: str, tmp_path: Path):
+    flags = [f"--reported-version={kind.removeprefix('etcd-')}"]
+    async with cluster_of("trioetcd", tmp_path, 1, flags) as cluster:
+        [ours] = cluster.members.values()
+        holder = Holder(cluster)
+        await holder.grant()
+        await until_saved(ours)
+        etcd = await cluster.add("etcd")
+        async with client_of(ours) as client:
+            await client.cluster.add(etcd.peer_url)
+        cluster.kind, cluster.flags = kind, []
+        etcd.start(joins=True)
+        await cluster.move_leader(ours)
+        await until(lambda: not has_file(ours), PATIENCE, "the file is gone")
+        await cluster.alike()
+        index = (await ours.status()).raftIndex
+        await trio.sleep(ROUND_SECONDS + 1)
+        assert (await ours.status()).raftIndex == index
+        await cluster.move_leader(etcd)
+        assert await holder.left() > TTL - ROUND_SECONDS / 2
+        await holder.renew()
+        await cluster.move_leader(ours)
+        await holder.left()
