@@ -23,6 +23,7 @@ from tests.sim.checks.violations import EarlyExpiry, Violation
 from tests.sim.cluster import Cluster, replica_settings, until
 from tests.sim.faults import messages
 from tests.sim.feature import Feature, Settings
+from tests.sim.long_leases import LongLeases
 from tests.sim.member import FaultyMember
 from tests.sim.real_storage import MountedLMDB, data_directories
 from tests.sim.workloads.admin import WORKER, add_users, change_permissions, maintain
@@ -562,6 +563,7 @@ FEATURES: dict[str, type[Feature]] = {
     "growth": beginnings.Growth,
     "every-call": EveryCall,
     "high-latency": HighLatency,
+    "long-leases": LongLeases,
     "first-member-rollback": endings.FirstMemberRollback,
     "cluster-rollback": endings.ClusterRollback,
     "member-runs-twice": endings.MemberRunsTwice,

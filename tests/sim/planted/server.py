@@ -34,6 +34,7 @@ VERDICTS = "trioetcd/server/healing/decision"
 CORE = "actors/raft/core"
 PROPOSER = "actors/raft/proposals.py"
 PIPELINE = "trioetcd/server/api/pipeline"
+SOFT = "actors/lease/soft_checkpoints.py"
 
 
 def _focus(
@@ -442,6 +443,62 @@ LEASES = [
         "self._defer(self.overdue, query)",
         "query.settle(TimeLeft(*[queue.remaining(lease_id, now)[1]] * 2, []))",
         _focus("", "leases"),
+    ),
+    _bug(
+        "soft-checkpoint-survives-renewal",
+        EarlyExpiry,
+        SOFT,
+        "for lease_id in soft.cleared:",
+        "for lease_id in ():",
+        _focus("", "long-leases", members=1),
+    ),
+    _bug(
+        "soft-checkpoint-of-earlier-leader",
+        EarlyExpiry,
+        SOFT,
+        "if self._record.term != self._term:  # rule 3",
+        "if False:",
+        _focus("", "long-leases"),
+    ),
+    _bug(
+        "soft-checkpoint-dropped-by-leader-alone",
+        EarlyExpiry,
+        SOFT,
+        "entry.clears_all = self.is_withdrawing",
+        "self._unwritten |= self.written; self.written.clear(); self.is_withdrawing = False",
+        _focus("", "long-leases"),
+    ),
+    _bug(
+        "soft-checkpoint-from-outdated-file",
+        EarlyExpiry,
+        SOFT,
+        "replay.applied([entry])",
+        "replay.applied([entry._replace(data=b'')])",
+        _focus("", "long-leases", members=1),
+    ),
+    _bug(
+        "soft-checkpoint-outlives-lease",
+        EarlyExpiry,
+        SOFT,
+        "self._record.expiries.pop(lease_id, None)",
+        "pass",
+        _focus("", "long-leases", members=1),
+    ),
+    _bug(
+        "soft-checkpoint-ignored",
+        MissedExpiry,
+        SOFT,
+        "leadership.inherit(lease_id, expiry - record.clock)",
+        "pass",
+        _focus("", "long-leases"),
+    ),
+    _bug(
+        "soft-checkpoint-not-saved",
+        MissedExpiry,
+        "trioetcd/server/storage/lease_file.py",
+        "if saved is None:",
+        "if True:",
+        _focus("", "long-leases", members=1),
     ),
 ]
 
