@@ -99,10 +99,10 @@ async def test_a_member_reports_its_status(client):
     assert 0 < status.db_in_use_bytes <= status.db_size_bytes
     assert await client.maintenance.alarms() == []
     before = await client.maintenance.hash_keys()
-    assert (before.revision, before.compact_revision) in {(2, -1), (0, -1)}  # 3.4 does not say
+    assert (before.revision, before.compact_revision) == (2, -1)
     await client.put("a", "2")
     assert (await client.maintenance.hash_keys()).hash != before.hash
-    assert (await client.maintenance.hash_keys(2)).hash == before.hash
+    assert await client.maintenance.hash_keys(2) == before
     await client.maintenance.defragment(url)
     with pytest.raises(ValueError, match="not an endpoint of this client"):
         await client.maintenance.status("http://127.0.0.1:1")

@@ -68,7 +68,7 @@ class KeysHash:
     """A hash of all keys.  Members with the same data and revisions have the same hash."""
 
     hash: int  # The CRC-32C of the keys and their history.
-    revision: int  # The store's revision when the hash was computed.
+    revision: int  # The hash covers the history up to this revision.
     compact_revision: int  # The hash covers the history since this revision.
 
 
@@ -196,7 +196,9 @@ class Maintenance(ClientPart):
             etcdserverpb.HashKVRequest(revision=revision),
             etcdserverpb.HashKVResponse,
         )
-        return KeysHash(found.hash, found.hash_revision, found.compact_revision)
+        # Before 3.6, etcd does not report which revision it has hashed.
+        hashed = found.hash_revision or revision or found.header.revision
+        return KeysHash(found.hash, hashed, found.compact_revision)
 
     async def move_leader(self, member_id: int, endpoint: str | None = None) -> None:
         """Transfer the leadership to another member.  `endpoint` must be the leader's URL."""
