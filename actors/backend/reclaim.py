@@ -10,6 +10,7 @@ NEARLY_FULL_SHARE = 0.80  # of the quota
 FULL_SHARE = 0.90  # of the quota; above it writes soon raise the alarm again
 FREE_BYTES, FREE_SHARE = 1 << 20, 0.10  # least free pages that are worth a defragmentation
 HISTORY_SHARE = 0.05  # least part of the pages in use that is worth a compaction
+FUTILE_HISTORY_SHARE = 2 * HISTORY_SHARE  # likewise, if the database stays nearly full afterwards
 
 
 class DatabaseSize(NamedTuple):
@@ -26,21 +27,26 @@ class DatabaseSize(NamedTuple):
     @property
     def is_fragmented(self) -> bool:
         """Whether a defragmentation frees enough to be worth it."""
+        # FREE_BYTES could be most of a tiny quota, so a sixteenth of the quota is enough.
         least = min(FREE_BYTES, self.quota // 16) if self.quota else FREE_BYTES
         return self.size - self.in_use > max(least, FREE_SHARE * self.size)
 
     def is_freed_by_compaction(self, history_share: float) -> bool:
-        """Whether it fits without its old revisions, which are this share of `in_use`."""
+        """Whether to advise an operator to compact.  Old revisions are this share of `in_use`.
+
+        The live keys must fit below FULL_SHARE.  The history must then be worth a compaction, or be
+        what takes the pages in use above that limit.
+        """
         full = FULL_SHARE * self.quota
         if self.quota and (1 - history_share) * self.in_use > full:
             return False
         return history_share >= HISTORY_SHARE or 0 < full < self.in_use
 
     def is_filled_by_history(self, history_share: float) -> bool:
-        """Whether old revisions, and not the live keys, are why it is nearly full.
+        """Whether `--auto-reclaim` compacts a database that it has found nearly full.
 
-        Unlike `is_freed_by_compaction` it holds before writes stop, for as long as there is much
-        history: no operator is there to decide.
+        No operator is there to delete keys.  So unlike `is_freed_by_compaction`, this also holds if
+        the live keys alone nearly fill the quota, but it then takes more history.
         """
         keys_fit = (1 - history_share) * self.in_use <= NEARLY_FULL_SHARE * self.quota
-        return history_share >= HISTORY_SHARE * (1 if keys_fit else 2)
+        return history_share >= (HISTORY_SHARE if keys_fit else FUTILE_HISTORY_SHARE)

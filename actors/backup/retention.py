@@ -1,7 +1,11 @@
 """Retention: which files of a history are removed, and which are merged.
 
-Pure.  Both plans stay harmless however late they are carried out, also by a deposed leader: a file
-is removed only after a snapshot or a merged file has replaced it.
+Pure.  Removals and merges stay harmless however late they are carried out, also by a deposed
+leader: a file is removed only after a snapshot or a merged file has replaced it.
+
+A history's `kept_from` is the oldest position that it promises to restore.  A file that is missing
+before it has expired, and one after it is lost.  Coverage files record that position, the function
+`kept_from` recovers it for a new leader, and `Retention` advances it.
 
 No wall clock decides what has expired: one that is a month ahead looks like a month of downtime.
 Leaders count the ages of snapshots on their steady clocks, and hand them on in coverage files.
@@ -55,7 +59,12 @@ class Retention:
 
 
 def _stamped_ages(chain: Chain) -> dict[int, float]:
-    """Ages at the end of an archive of 0.3.0, as far as the names and the destination agree."""
+    """Ages at the end of an archive of 0.3.0, as far as the names and the destination agree.
+
+    That release wrote no coverage files.  A snapshot has one age by the leaders' times in the
+    names, less a second because those are rounded up, and one by the destination's modification
+    times.  The smaller counts, so that one wrong clock lets nothing expire early.
+    """
     newest = max((chain.stored[file.name].modified for file in chain.files), default=0.0)
     return {
         file.end.index: max(
@@ -74,6 +83,7 @@ def kept_from(chain: Chain, recorded: Coverage | None) -> Position:
     if recorded is None or recorded.kept_from is None:
         return first
     # If the last leader has written no coverage file, it may have let files expire unrecorded.
+    # Expiry leaves a history that begins at a snapshot, so only such a beginning is accepted.
     may_be_outdated = all(file.end.term < chain.head.term for file in chain.coverage)
     if may_be_outdated and chain.snapshots and chain.snapshots[0].end == first:
         return max(first, recorded.kept_from)
@@ -89,6 +99,8 @@ def expired(chain: Chain, base: Position) -> list[File]:
 def outdated(chain: Chain) -> list[CoverageFile]:
     """Coverage files that a later one replaces, or whose position has expired; oldest first."""
     first = chain.files[0].end.index if chain.files else 0
+    # `coverage` has each leader's last file, and `all_coverage` every one.  The newest of all stays
+    # in any case, because it records `kept_from` and the ages.
     kept = {file for file in chain.coverage if file.end.index >= first}
     return [file for file in chain.all_coverage[:-1] if file not in kept]
 
@@ -102,7 +114,10 @@ def abandoned(chain: Chain, term: int) -> list[str]:
 def merges(
     chain: Chain, borders: Collection[Position], left_out: Collection[File]
 ) -> list[list[File]]:
-    """Runs of small log files to join.  None spans a snapshot, or one of the `borders`."""
+    """Runs of small log files to join.  None spans a snapshot, or one of the `borders`.
+
+    A merged file may begin or end at a border.  The files in `left_out` join no run.
+    """
     return [group for run in _runs(chain, borders, left_out) for group in _groups(chain, run)]
 
 

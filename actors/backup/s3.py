@@ -173,6 +173,7 @@ class Bucket:
                 return response
 
     def _pauses(self) -> Iterator[float]:
+        """A command has a `note` for its user, and a member has none."""
         return iter(COMMAND_PAUSES if self._note else MEMBER_PAUSES)
 
     def _pause(self, pauses: Iterator[float], error: _Transient) -> None:

@@ -20,4 +20,4 @@ class BackupStatus:
     history_since: float = 0.0  # when it first wrote to that history
     archived: Position | None = None
     clock_difference: float = 0.0  # from the destination's clock, in seconds
-    archived_at: float = 0.0  # when that entry was applied, or a little later
+    archived_at: float = 0.0  # when the entry at `archived` was applied, or a little later

@@ -42,12 +42,13 @@ def read_slice(
             main, _, is_deletion = change
             if rows_left <= 0 or bytes_left <= 0:
                 if rows:
-                    found.append(KeyUsage(key, 0, rows, total))
+                    found.append(KeyUsage(key, 0, history_revisions=rows, history_bytes=total))
                 return found, Place(key, main)
             value = b"" if is_deletion else parse_row(read_row(store.backend, change)).value
             size = len(key) + len(value)
             rows, total, live = rows + 1, total + size, 0 if is_deletion else size
             rows_left, bytes_left = rows_left - 1, bytes_left - size
         if rows:  # none if a large write is creating the key
-            found.append(KeyUsage(key, live, rows - bool(live), total - live))
+            old_rows = rows - 1 if live else rows  # all but the live one are history
+            found.append(KeyUsage(key, live, old_rows, history_bytes=total - live))
     return found, Place(keys[-1] + b"\0") if len(keys) == SLICE_ROWS else None

@@ -117,6 +117,7 @@ class Driver:
     def persisted(self, receipt: int, now: float) -> None:
         """Writes up to `receipt` are durable; leaders' snapshots among them are installed."""
         self.core.persisted(receipt, now)
+        # `appended` only measures how long entries take to be written and committed.
         self.proposer.appended.written(self.core.log.stable, now)
         # The log has the snapshot before the state machine does. After a crash between the two, the
         # next startup installs it.

@@ -121,7 +121,9 @@ def _meant(word: str, place: Path) -> list[Path]:
     synonyms = [one for typed, names in _SYNONYMS.items() if word in typed for one in names]
     first_words = [path for path in elsewhere if len(path) <= 2]
     tasks = [_TASKS[word]] if word in _TASKS and place in ((), ("ctl",)) else []
-    # The first choice that has a command wins: the word, its beginning, and last a typo of it.
+    # The first choice that has a command wins.  In order: the word or a synonym here; its
+    # beginning here; the word, a task or a synonym among the first words; the word anywhere; a typo
+    # here; its beginning among the first words; a typo anywhere.
     choices = (
         _named(here, {word}) or _named(here, synonyms),
         [path for path in here if path[-1].startswith(word)] if len(word) > 2 or place else [],

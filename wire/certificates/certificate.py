@@ -227,6 +227,8 @@ class Extensions:
             if rest and name == "nameConstraints":
                 raise Malformed(f"trailing data after {name}")
             is_handled = self._read(name, value)
+            # etcd 3.5 rejects a critical extension that it does not know, and trailing data in one
+            # that it knows.
             self.rejected_by_etcd_35 |= is_critical if name in _NEW_IN_ETCD_36 else bool(rest)
             if is_critical and name in _NEVER_CRITICAL:
                 self.rejected_by_etcd_36.append(f"{name} is marked critical")

@@ -100,7 +100,9 @@ def satisfies_policies(chain: Sequence[Certificate]) -> bool:
         return True
     # Each policy that is valid so far, with the policies that continue it in the next certificate.
     valid = {ANY_POLICY: {ANY_POLICY}}
-    until_required = until_no_mapping = until_no_any = len(chain)  # certificates that may follow
+    # How many certificates may follow before a policy is required, before mappings are forbidden,
+    # and before ANY_POLICY stops counting.  The loop goes from the root down to the leaf's issuer.
+    until_required = until_no_mapping = until_no_any = len(chain)
     for certificate in reversed(chain[1:-1]):
         extensions = certificate.extensions
         allows_any = until_no_any > 0 or certificate.is_self_issued

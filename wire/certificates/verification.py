@@ -190,7 +190,8 @@ class _ChainSearch:
         if not leaf.is_valid_at(self._now):
             raise Expired(EXPIRED)
         deprecated = None
-        for chain in [[leaf]] if leaf in self._roots.named(leaf.subject) else self._extend([leaf]):
+        is_trusted_itself = leaf in self._roots.named(leaf.subject)
+        for chain in [[leaf]] if is_trusted_itself else self._extend([leaf]):
             try:
                 verified = _validate(chain, self._intermediates, purpose, host)
             except CertificateRejected as rejection:
@@ -206,6 +207,7 @@ class _ChainSearch:
         return deprecated
 
     def _extend(self, chain: Chain) -> Iterator[Chain]:
+        """Yield each way to continue `chain` up to a root."""
         child = chain[-1]
         for root in self._roots.named(child.issuer):
             if self._has_issued(root, child):

@@ -82,12 +82,13 @@ class Endpoint:
         is_server: bool,
         is_anonymous: bool = False,
     ) -> None:
-        """Raises TLSError."""
+        """With `is_anonymous`, our certificate must have no common name.  Raises TLSError."""
         self._is_anonymous, self._log = is_anonymous, log
         self._settings, self._warn, self._is_server = settings, warn, is_server
         self._validates_chain = (
             settings._requires_client_certificate if is_server else not settings.skip_verify
         )
+        # A client that validates no chain still checks the allowed names and the revocation list.
         is_restricted = settings.allowed_cn or settings.allowed_hostname or settings.crl_file
         self._checks_peer = self._validates_chain or (not is_server and bool(is_restricted))
         self._key_pair: Reloading[KeyPair] | None = None
@@ -185,7 +186,8 @@ class Endpoint:
 
     def _refresh(self) -> tuple[KeyPair | None, Roots | None]:
         key_pair = None if self._key_pair is None else self._key_pair.refresh()
-        return key_pair, None if self._roots is None else self._roots.refresh()
+        roots = None if self._roots is None else self._roots.refresh()
+        return key_pair, roots
 
     def _parse_key_pair(self, cert_file: File, key_file: File) -> KeyPair:
         """Return a pair that OpenSSL is known to accept.  Raises TLSError."""
@@ -207,6 +209,7 @@ class Endpoint:
     def _make_context(self, key_pair: KeyPair | None, roots: Roots | None) -> SSL.Context:
         """Raises TLSError, and pyOpenSSL's errors for an unusable key pair."""
         context = SSL.Context(SSL.TLS_SERVER_METHOD if self._is_server else SSL.TLS_CLIENT_METHOD)
+        # OpenSSL's security level is lowered only if it would refuse our own certificates.
         level = 1 if key_pair is None or all(map(_passes_security_level_1, key_pair.chain)) else 0
         _restrict_protocol(context, self._settings, level)
         # Peers are verified once, in a full handshake: no resumption, no renegotiation.

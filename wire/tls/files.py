@@ -90,6 +90,7 @@ class Reloading[T]:
 
 
 def _stamp(name: str) -> tuple[int, ...]:
+    """A value that changes when the file does; empty if the file cannot be examined."""
     try:
         status = os.stat(name)
     except OSError:

@@ -49,7 +49,7 @@ class TLSStream(trio.abc.HalfCloseableStream):
         self._send_now = transport_sender(transport)
         self._receive = socket_receiver(transport, wait_readable)
         self._unsent = b""  # ciphertext that the transport has not accepted
-        self._pre_encrypted = 0  # bytes of the next plaintext, see `send_now`
+        self._pre_encrypted = 0  # 1 if `send_now` has encrypted a byte that it reported as unsent
         self._is_sending = False
         self._is_receiving = False
         self._is_ready = False  # the handshake is done

@@ -68,7 +68,7 @@ class KeyHistory:
         latest = deque[Version]()
         while len(latest) < min(count, SINGLE_READS) and start <= end:
             kv = await self._at(end)
-            if kv is None:  # otherwise each replay below would search for the last change again
+            if kv is None:  # find the last change once, instead of in each replay below
                 end = await Replay(self.session, self.key, b"", start, end).narrowed_last()
             if kv is None or kv.mod_revision < start:
                 break
@@ -181,7 +181,7 @@ class KeyHistory:
         async with aclosing(replay.events()) as events:
             async for event in events:
                 found = event.revision
-                if not event.is_delete:  # this server would send all versions
+                if not event.is_delete:  # the server ignores the filter, and sends every put
                     break
             else:
                 return found

@@ -67,7 +67,7 @@ class Ledger:
         found = self._database.execute(_BY_KEY)
         while keys := list(islice(found, SLICE_KEYS)):
             self._tally.add(
-                KeyUsage(key, live, rows - bool(live), total - live)
+                KeyUsage(key, live, history_revisions=rows - bool(live), history_bytes=total - live)
                 for key, rows, total, live, _ in keys
             )
             yield

@@ -65,6 +65,11 @@ class TokenRefusals:
         self._changes = 0  # of users or roles
 
     def next_step(self, error: EtcdError, now: float) -> Step:
+        """What to do after a member has refused the call's credentials.
+
+        A change of users or roles needs only a new login.  After other refusals, logins alternate
+        with pauses, in which the member can learn of the token, until the time is up.
+        """
         if isinstance(error, AuthOldRevision) and self._changes < MAX_AUTH_CHANGES:
             self._changes += 1
             return Step.LOG_IN

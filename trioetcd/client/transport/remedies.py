@@ -1,4 +1,7 @@
-"""Ends the calls at an endpoint that does not serve, and tests whether a new connection does."""
+"""Ends the calls at an endpoint that does not serve, and tests whether a new connection does.
+
+Such a *trial* connection goes to the same address, where a load balancer may choose another member.
+"""
 
 import trio
 

@@ -105,16 +105,22 @@ def open_sharing_client(settings: ClientSettings) -> SharingClient:
     portals: dict[int, _ClientPortal] = {}  # by process id
 
     def begin() -> Portal:
-        """Greenlets can get here together, if gevent has patched the process after its imports."""
+        """Open this process's session, at the client's first call in it.
+
+        Greenlets can get here together, if gevent has patched the process after its imports.
+        """
         return portals.setdefault(os.getpid(), _ClientPortal(_Session(settings, network, tls)))
 
     def end(loop: Loop[Any]) -> None:
+        """Close the session with the client, unless it was only inherited through a fork."""
         if not loop.is_foreign:
             portals[os.getpid()].close()
 
-    client: blocking.Client = blocking_client.Client(
-        begin, end, view=lambda: portals[os.getpid()].session.client
-    )
+    def trio_client() -> Client:
+        """The client to which the blocking one passes its calls."""
+        return portals[os.getpid()].session.client
+
+    client: blocking.Client = blocking_client.Client(begin, end, view=trio_client)
     return SharingClient(client, portals, settings, partial(_Session, network=network, tls=tls))
 
 
@@ -138,7 +144,11 @@ def _shared_thread() -> Portal:
 
 
 class _ClientPortal(Portal):
-    """One client's way to the shared thread.  As garbage it ends its session, not the thread."""
+    """One client's way to the shared thread.  As garbage it ends its session, not the thread.
+
+    It inherits only `run`.  `Portal.__init__` is left out, because it would stop the loop when this
+    portal is garbage.  `_shared` is the portal that does so, and is held only to keep it alive.
+    """
 
     def __init__(self, session: _Session) -> None:
         self.session = session
@@ -146,10 +156,15 @@ class _ClientPortal(Portal):
         self.loop = self._shared.loop
         self._end_session = weakref.finalize(self, _run_soon, self.loop, session.close)
         self._end_session.atexit = False
-        super().run(partial(session.open, self.loop.value), is_limited=False)
+        pool = self.loop.value
+        super().run(partial(session.open, pool), is_limited=False)
 
     def run[T](self, function: Callable[[], Awaitable[T]], *, is_limited: bool = True) -> T:
-        """Calls without limits clean up, as at the end of a watch, so they outlast `close`."""
+        """Run a call, which `close` cancels.
+
+        A call that is not `is_limited` by the caller's timeouts is a clean-up, as at the end of a
+        watch, so `close` does not cancel it either.
+        """
         call = partial(self.session.call, function) if is_limited else function
         return super().run(call, is_limited=is_limited)
 
@@ -161,12 +176,15 @@ class _ClientPortal(Portal):
     def close(self) -> None:
         """End the client's calls.  The last client also waits for the end of the thread."""
         self._end_session()
+        # If this is the last reference to the thread's portal, reference counting removes that
+        # portal from the weak `_threads` at once.
         self._shared = None
-        if os.getpid() not in _threads:  # that was the last reference to the thread's portal
+        if os.getpid() not in _threads:
             self.loop.stop()
 
 
 def _run_soon(loop: Loop[Any], function: Callable[[], None]) -> None:
+    """Schedule a function on the loop, unless that has ended, or belongs to the parent process."""
     if not loop.is_foreign:
         with suppress(trio.RunFinishedError):
             loop.token.run_sync_soon(function)

@@ -152,7 +152,7 @@ class FeedStream:
             if self._namespace:
                 remove_prefix(self._namespace, response)
             self._sharing.receive(watch.feed, response)
-            if not watch.feed.is_open:
+            if not watch.feed.is_open:  # `receive` has closed it
                 self.remove(watch)
 
     async def _poll_progress(self, stream: ClientStreamingCall, member: Member) -> None:

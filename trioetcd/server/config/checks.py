@@ -324,6 +324,7 @@ def _check_enforced(given: Given, flag: str, prefix: str) -> None:
     """Refuse a demand for certificates that would keep no caller out.  etcd starts with it.
 
     Peer URLs may be plain, because a cluster that moves to TLS gets its certificates first.
+    `prefix` is "peer-" for a flag of the peer port, and empty for one of the client port.
     """
     if not (prefix or _secure(given, "listen-client-urls", "listen-client-http-urls")):
         raise ConfigError(
@@ -525,6 +526,7 @@ def _deprecation(name: str) -> str | None:
     has_successor = name in feature_gates.FLAGS or BY_NAME[name].name != name
     if stable == name or not has_successor:
         return None
+    # etcd's own messages differ in the "v" before a version, and in their quotes.
     v = "" if "tracing" in name or "compact-hash" in name else "v"
     if name in feature_gates.FLAGS:
         successor = f"'--feature-gates={feature_gates.FLAGS[name]}=true'"

@@ -63,6 +63,9 @@ def section(name: str, *flags: Flag) -> tuple[Flag, ...]:
     return tuple(replace(flag, section=name) for flag in flags)
 
 
+# -- Constructors, named after the type of the flag's value
+
+
 def text(name: str, default: str, meaning: str, *aliases: str) -> Flag:
     return Flag(name, parse_text, default, meaning, aliases=aliases)
 

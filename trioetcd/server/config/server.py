@@ -85,6 +85,7 @@ def load(
     if path:
         given = _from_file(path, read_contents)
         given.remarks += _overridden(path, values, environment)
+        # The file overrides these too, but a demand for certificates is still checked.
         given.misplaced |= {
             name
             for name in checks.REQUIRE_CERTIFICATES
@@ -267,7 +268,11 @@ def _join_login(given: Given, root_password: str) -> tuple[str, str]:
 
 
 def _join_tls(given: Given) -> TLSSettings | None:
-    """TLS for the client ports in `--join`, which are assumed to be set up like this member's."""
+    """TLS for the client ports in `--join`, which are assumed to be set up like this member's.
+
+    The `--join-…` flags come first.  The certificate is otherwise that of the client or the peer
+    port, and so is the CA.  With only `--auto-tls`, nothing can verify the other member.
+    """
     clients, peers = _tls(given, "", "client-"), _tls(given, "peer-", "peer-")
     candidates = [clients._shown_to_servers, peers._shown_to_servers]
     if clients.trusted_ca_file == peers.trusted_ca_file and not clients.client_cert_file:

@@ -149,8 +149,8 @@ def _parse(name: str, text: str) -> Any:
     try:
         return parse(text)
     except BadValue as error:
-        kind = ("boolean value", "") if parse is parse_bool else ("value", "flag ")
-        message = f'invalid {kind[0]} "{text}" for {kind[1]}-{name}: {error}'
+        what, label = ("boolean value", "") if parse is parse_bool else ("value", "flag ")
+        message = f'invalid {what} "{text}" for {label}-{name}: {error}'
         raise _with_form(UsageError(message), BY_NAME[name]) from error
 
 

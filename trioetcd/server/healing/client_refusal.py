@@ -69,7 +69,7 @@ class ClientRefusal:
         self._update_gate()
 
     def note_rival(self, peer: NodeID, verdict: Verdict) -> None:
-        """Record a meeting with a rival.  A provisional verdict does not replace an earlier one."""
+        """Record a meeting with a rival.  A verdict with an open question replaces no other."""
         if peer not in self.rivals or verdict.question is None:
             self.rivals[peer] = verdict
         self._met_at[peer] = trio.current_time()
@@ -82,7 +82,10 @@ class ClientRefusal:
             self._update_gate()
 
     def forget_outgrown(self) -> None:
-        """End the wait for the later members' leader, since this member gives way to them now."""
+        """End the wait for the later members' leader, since this member gives way to them now.
+
+        It is *outgrown*: it runs on a copy of its files from before those members were added.
+        """
         for peer in [peer for peer, verdict in self.rivals.items() if verdict.rule == "outgrown"]:
             self.forget_rival(peer)
 

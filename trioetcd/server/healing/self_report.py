@@ -1,4 +1,8 @@
-"""Collects what a running member knows about itself, for its peers and for `judge`."""
+"""Collects what a running member knows about itself.
+
+Its peers get a `Standing`, which describes its log.  The pure rules that accept or refuse a peer
+get `Own`, which adds the facts that are not sent.
+"""
 
 from collections.abc import Awaitable, Callable
 from contextlib import suppress
@@ -49,18 +53,19 @@ class SelfReport:
         self._data = data
         self._address = address
         self._catch_up = catch_up
-        self.process = process  # see `Standing`
+        self.process = process  # a random number that differs after each startup
         self._is_in_memory = is_in_memory
 
     def standing(self) -> Standing:
         core, address = self._core, self._address
         listing = self._membership.members.get(core.id)
         return Standing(
-            self._origins.own,
-            core.log.committed,
-            core.leader,
-            core.abstainer.token if core.abstainer else 0,
-            self._identity.healed_at,
+            origin=self._origins.own,
+            commit=core.log.committed,
+            leader=core.leader,
+            # The snapshot that heals an abstaining member has to carry this number.
+            token=core.abstainer.token if core.abstainer else 0,
+            healed_at=self._identity.healed_at,
             is_replica=is_replica_id(core.id) and not core.configuration.is_voter(core.id),
             is_in_memory=self._is_in_memory,
             last_request=self._digests.last(),
@@ -75,20 +80,31 @@ class SelfReport:
         )
 
     async def respond(self, request: bytes) -> bytes:
-        """The RPC `STANDING`."""
+        """The RPC `STANDING`.  Only it names the removed members: they may not fit a header."""
         standing = await self._confirm(Confirmation.decode(request)) if request else self.standing()
         return standing._replace(removed=frozenset(self._membership.removed)).encode()
 
     async def _confirm(self, confirmation: Confirmation) -> Standing:
-        has_write, leader = await self._digests.has_committed(*confirmation.write), 0
+        """The standing with the proofs that a peer has asked for.
+
+        They say whether this log has committed the peer's last write, and give the digest of the
+        data at a revision.  A member names its leader for a while after that has died, so this
+        standing has a leader only if a linearizable read has just succeeded.
+        """
+        index, digest = confirmation.write
+        has_write = await self._digests.has_committed(index, digest)
+        confirmed_leader = 0
         data_digest = await self._data.at(confirmation.revision) if confirmation.revision else 0
         if self._core.leader:
             with suppress(EtcdError), trio.move_on_after(self._links.timeouts.identify):
                 await self._catch_up()
-                leader = self._core.leader
-        return self.standing()._replace(leader=leader, has_write=has_write, data_digest=data_digest)
+                confirmed_leader = self._core.leader
+        return self.standing()._replace(
+            leader=confirmed_leader, has_write=has_write, data_digest=data_digest
+        )
 
     def facts(self) -> Own:
+        """Here a listed voter counts as one only while it has its state and does not abstain."""
         core, links = self._core, self._links
         return Own(
             core.id,
@@ -108,6 +124,7 @@ class SelfReport:
         return core.role_state, core.configuration, core.has_state, self._active_leader()
 
     def _active_leader(self) -> NodeID:
+        """The leader if it was heard within an election timeout; this member if alone; else 0."""
         core = self._core
         if core.role_state.in_lease(trio.current_time()):
             return core.leader

@@ -162,6 +162,8 @@ class Repair:
             except CannotRebuild as error:
                 raise DatabaseDamaged(without_peers(self.damage, error)) from error
         await self._backend.quarantine()
+        # Each attempt offers raft the `rebuilt` database if there is one, and else asks for a copy.
+        # The pause doubles, so its length also tells how long the attempts have failed.
         pause, ask_at = FIRST_PAUSE, trio.current_time()
         while self._backend.damage:
             if self._core.needs_state and trio.current_time() >= ask_at:

@@ -29,7 +29,11 @@ _WITHOUT_DATA = tuple(map(tag_of, (*_OWN_REQUESTS, "authenticate")))
 
 
 class RequestDigests:
-    """A request is named by its index and its digest; zeros stand for none."""
+    """A request is named by its index and its digest; zeros stand for none.
+
+    Entries after `log.offset` are in memory.  Earlier ones are read from the files of the log, for
+    as long as those are kept.
+    """
 
     def __init__(
         self, log: Log, identity: Identity, disk: Disk, directory: str, executor: Executor
@@ -40,7 +44,7 @@ class RequestDigests:
         self._executor = executor
         # A replica that is refused calls again and again.
         self._on_disk = lru_cache(MAX_REPLICAS)(partial(_read_digest, disk, directory))
-        self._last = 0, 0
+        self._last = 0, 0  # the newest request that `last` has found, where its next search ends
         with suppress(*_UNREADABLE):  # recovery has read all that this member needs to run
             if self.last()[0] < log.offset and (found := self._on_disk(log.offset)):
                 self._last = log.offset, found
@@ -52,6 +56,7 @@ class RequestDigests:
             if data := self._data(index):
                 self._last = index, digest(data)
                 break
+        # `received` came with a leader's snapshot, and counts once the log begins at or after it.
         return max(self._last, received) if received[0] <= log.offset else self._last
 
     def last_write(self) -> tuple[int, int]:
@@ -87,10 +92,8 @@ class RequestDigests:
         if index > self._log.offset:
             return digest(self._data(index)) != theirs
         try:
-            return index > 0 and await self._executor.run(self._on_disk, index) not in (
-                None,
-                theirs,
-            )
+            ours = await self._executor.run(self._on_disk, index) if index > 0 else None
+            return ours is not None and ours != theirs
         except _UNREADABLE as error:
             await trio.sleep(REREAD_SECONDS)
             why = f"this member cannot read its log to compare the replica's ({error})"
@@ -103,6 +106,7 @@ class RequestDigests:
 
 
 def _read_digest(disk: Disk, directory: str, index: int) -> int | None:
+    """The digest of a committed entry; None if the log's files do not have it."""
     with closing(committed_entries(disk, directory, index, 0, 0)) as slices:
         for first, *_ in filter(None, slices):
             return digest(first.data) if first.index == index else None

@@ -1,4 +1,8 @@
-"""A running member: serves, hands over its leadership, and leaves its cluster."""
+"""A running member: serves, hands over its leadership, and leaves its cluster.
+
+Whether it leaves or is removed by others, the end is the same: `parts.removed` is set,
+`_leave_when_removed` lets it send its last messages and cancels its actors, and `stopped` is set.
+"""
 
 from collections.abc import AsyncIterator
 from contextlib import (
@@ -306,6 +310,7 @@ class RunningNode:
             return
         aside = {peer for peer, one in self.parts.core.status().peers.items() if not one.has_room}
         unfit = aside | self.services.comparison.outvoted  # they would not stay in office
+        # Prefer a fit voter, and among those the one that has been connected longest.
         successor = min(reached, key=lambda member: (member in unfit, reached[member], member))
         try:
             with trio.move_on_after(self.parts.settings.election_timeout) as waiting:

@@ -162,7 +162,7 @@ def write_member(
     }
     log.info("restoring snapshot", **fields)
     with (
-        run_concurrently(partial(_check, task, disk)) as check,
+        run_concurrently(partial(_check_snapshot, task, disk)) as check,
         closing(disk.open(task.snapshot)) as source,
         closing(open_engine(Path(unfinished, "snap"))) as engine,
     ):
@@ -205,7 +205,7 @@ def check_task(task: RestoreTask, disk: Disk) -> list[Member]:
     return members
 
 
-def _check(task: RestoreTask, disk: Disk) -> None:
+def _check_snapshot(task: RestoreTask, disk: Disk) -> None:
     """Check the hash of the file, and its rows, which includes the keys and their values."""
     source = disk.open(task.snapshot)
     try:
@@ -259,7 +259,8 @@ def _fill(
     """
     newest = row_key(FIRST_REVISION, 0)
 
-    def with_newest(rows: Iterable[tuple[str, list[Row]]]) -> Iterator[tuple[str, list[Row]]]:
+    def to_restore(rows: Iterable[tuple[str, list[Row]]]) -> Iterator[tuple[str, list[Row]]]:
+        """Note the newest key row, and drop the alarms, but not the quotas in their bucket."""
         nonlocal newest
         for bucket, some in rows:
             if bucket == KEY and some:
@@ -268,11 +269,12 @@ def _fill(
 
     try:
         rows = rows_for_new_cluster(open_database(source), are_keys_checked=True)
-        store_all(engine, with_newest(rows))
+        store_all(engine, to_restore(rows))
     except Exception:
         check()  # report a wrong hash instead of the errors that it causes
         raise
     check()
+    # A compaction may have removed the rows of the last revision, if that only deleted keys.
     compacted = engine.get(META, SCHEDULED_COMPACTION) or newest
     revision = max(parse_row_key(row)[0] for row in (newest, compacted))
     if (bump := task.bump_revision) is None:

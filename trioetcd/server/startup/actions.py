@@ -111,6 +111,7 @@ def recover_data(plan: Plan, situation: Situation) -> Storage:
     if not situation.state.peers:
         _rebuild_database(situation, recovered)
         return _continue_log(situation, recovered)
+    # A peer can send a database, so the damaged one is only set aside.
     _quarantine(situation.directory.open_backend(), situation.state.database_problem)
     earlier = reach_back(situation.directory.disk, paths.wal, paths.snap, recovered)
     return _continue_log(situation, earlier)
@@ -138,6 +139,7 @@ def force(plan: Plan, situation: Situation) -> Storage:
     )
     if alone is None:
         return storage
+    # Replace the log by that of a sole voter, under the ids that it has from here on.
     if alone.member_id != identity.member_id or alone.was_replica:
         directory.remove(directory.paths.identity)  # it would contradict the new log
     if alone.was_replica:
@@ -156,6 +158,7 @@ def force(plan: Plan, situation: Situation) -> Storage:
         alone_until=alone.hard_state.commit,
     )
     if forced.has_unfinished_force:
+        # Remember how far the old log went, to tell removed members whether they have more.
         last = storage.entries[-1] if storage.entries else storage.snapshot
         commit = max(storage.hard_state.commit, storage.backend.applied_index)
         dropped = DroppedLog(commit, last.index, last.term, alone.entries[-1].index)
@@ -220,14 +223,17 @@ def _restart_log(directory: DataDirectory, rest: Recovered) -> Recovered:
 
 
 def _continue_log(situation: Situation, recovered: Recovered) -> Storage:
+    """The storage of a member that appends to the log that it has found."""
     directory, identity = situation.directory, situation.state.identity
     assert identity is not None  # a readable log has the ids
     backend, position = directory.open_backend(), recovered.position
     stored = backend.get(META, CONF_STATE)
     conf_state = position.conf_state if stored is None else conf_state_from_json(stored)
+    # If no origin is recorded, a database that still has its initial keys shows their digest.
     is_untouched = backend.applied_term <= FIRST_TERM and not backend.engine.damage
     if identity.origin == Origin() and is_untouched and recovered.hard_state.commit:
         identity.origin = Origin(seed_in(backend))
+    # Raft's log in memory begins behind the entries that recovery has omitted.
     log_start, entries = position, recovered.entries
     if omitted := recovered.log.omitted:
         last, entries = entries[omitted - 1], entries[omitted:]

@@ -258,7 +258,8 @@ def _client_answers(config: ServerConfig, node: RunningNode) -> tuple[Answers, A
     )
     only_grpc = replace(grpc_and_http, web=not_found, refuse_body=plain_refusal)
     only_http = replace(grpc_and_http, registry=node.registry.without_methods())
-    return (only_grpc if listen.client_http_urls else grpc_and_http), only_http
+    at_client_urls = only_grpc if listen.client_http_urls else grpc_and_http
+    return at_client_urls, only_http
 
 
 def _with_tokens(config: ServerConfig) -> NodeSettings:

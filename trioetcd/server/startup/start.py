@@ -1,6 +1,9 @@
 """The startup of a member: inspect its data, decide, act on the plan, and enter the cluster.
 
 docs/internals/startup.md describes these steps, and has the table of the decision.
+
+`start_node` takes them for both `serve` and an application.  `open_running_node` adds what an
+application needs around it: defaults, the client ports, and the departure at the end of its block.
 """
 
 import struct
@@ -110,7 +113,10 @@ async def open_running_node(
 async def _started(
     start: Callable[..., AbstractAsyncContextManager[RunningNode]],
 ) -> AsyncIterator[RunningNode]:
-    """Start a member, and repeat that for as long as it may raise `StartAgain`."""
+    """Start a member, and repeat that for as long as it may raise `StartAgain`.
+
+    The program's block can run only once, so there is no further start after it has begun.
+    """
     hooks, is_running = StartupHooks(is_embedded=True), False
     while not is_running:
         with may_start_again():

@@ -151,7 +151,9 @@ class DataDirectory:
         is_damaged = bool(backend.engine.damage)
         awaits_data = is_damaged or (has_lost_log and not backend.applied_index)
         try:
-            if not (awaits_data and self.has_unused_database()):  # see `replace_spare`
+            # While this member lacks its data, another database under that name may be their only
+            # copy, and stays where it is.
+            if not (awaits_data and self.has_unused_database()):
                 database_link.create(Path(snap), log, is_damaged=is_damaged)
                 self.disk.sync_directory(snap)
         except OSError as error:

@@ -36,10 +36,12 @@ class Fate(Enum):
     KEEP = "keep"
 
 
+# In paths, {root} is the data directory, {wal} the log's, {member} is {root}/member, and {snap} is
+# {member}/snap.
 class Leftover(NamedTuple):
     place: str  # the path of a folder that is left over, or of the directory that has `files`
     files: str  # a regular expression for exactly the names that we create; empty for a folder
-    work: str
+    work: str  # the operation that was interrupted
     fate: Fate
     # The folders that it was to provide.  While they have no files, the member exits with
     # `refusal`, because it would take itself for new or wiped.

@@ -21,6 +21,11 @@ class HTTPCall(BufferedStream):
     The base classes gather the request in `_body`, and count its bytes in `_buffered`.  They count
     the unsent response in `_account`.  At first that is the account for streams.  A response that
     is sent whole uses the account for short ones instead, unless `hold` has named another.
+    `_held` is what `hold` has added to that account, so holding 0 bytes releases it.
+
+    They also send the response: first `_unsent_headers`, then the `size` bytes that `_queue` has
+    got, and its end once `_finish` has set `_trailers`, which are always empty here.  They call
+    `_feed`, `_response_ended`, `expire` and `stop`.
     """
 
     def __init__(
@@ -49,6 +54,7 @@ class HTTPCall(BufferedStream):
     # -- The request
 
     def _feed(self, data: bytes, window_bytes: int) -> None:
+        """Take a piece of the body.  `request_ended` says whether it is the last one."""
         if self._is_refused:
             is_response_sent = self._trailers is not None and not self.size
             if self.request_ended and is_response_sent:
@@ -63,7 +69,8 @@ class HTTPCall(BufferedStream):
             self._check_window()
 
     def _check_window(self) -> None:
-        # Most bodies of unknown length fit the first window, and need no admission.
+        """Queue for a larger flow control window, which opens when the whole body has room."""
+        # Most bodies of unknown length fit the first window, and need not queue.
         has_content_length = self._length_left is not None
         if has_content_length or self.h2.inbound_flow_control_window <= 0:
             super()._check_window()
@@ -77,6 +84,7 @@ class HTTPCall(BufferedStream):
         self._respond(self._response)
 
     def _response_ended(self) -> None:
+        """The response is sent.  If the client is still sending, the request was refused."""
         if self.h2.closed or not self._response.body:
             super()._response_ended()
         else:  # some clients, like curl 7.88, lose a response if they are reset while they send
@@ -88,6 +96,7 @@ class HTTPCall(BufferedStream):
         self.reset(Code.NO_ERROR)
 
     def _request(self, stamp: int = 0) -> HTTPRequest:
+        """`stamp` is the store's revision at the request's arrival, from which a watch begins."""
         found = dict(self._headers)
         headers = tuple(pair for pair in self._headers if not pair[0].startswith(b":"))
         host = found.get(b":authority")  # counts in place of `host`, RFC 9113 §8.3.1
@@ -134,6 +143,7 @@ class HTTPCall(BufferedStream):
                 self._send_waiters.unpark_all()
 
     def _respond(self, response: HTTPResponse) -> None:
+        """Send a whole response."""
         if self._account is self.backlog.streams:
             self._account = self.backlog.short
         self.hold(self._account, 0)
@@ -146,6 +156,7 @@ class HTTPCall(BufferedStream):
         self._unsent_headers = ((b":status", b"%d" % status), *((n.lower(), v) for n, v in headers))
 
     def add(self, data: bytes) -> None:
+        """Queue a piece of the response's body."""
         if data and self._sends_body and not self.is_closed:
             self._has_begun = True
             self._queue((data,), len(data))

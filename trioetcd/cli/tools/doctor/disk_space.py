@@ -8,8 +8,20 @@ Space can be short in two ways.  A database near its *quota* raises the alarm NO
 member's ID.  A member whose *disk* has no room left steps aside, and if too few others have room,
 NOSPACE is raised under the pseudo-ID `DISKS`.  A disk is *tight* when it is nearly full.
 
-Each shortage is reported once, so the milder checks leave out what a graver one reports.  The
-advice names a deletion, a compaction or a defragmentation only if the figures show that it helps.
+Each shortage is reported once, so the milder checks leave out what a graver one reports:
+
+    check             reports                            except
+    stepped_aside     no quorum has disk space; or else  a member in `waiting_repairs`
+                      each member that is aside
+    waiting_repairs   a repair that lacks disk space
+    full              the alarms NOSPACE                 that of `DISKS`, if no quorum has space
+    nearly_full       tight disks, and databases near    all, during any NOSPACE; the disks of
+                      their quota                        members that are aside or await a repair
+    fragmented        no room for a defragmentation      members that are aside; most tight disks
+                      databases that are mostly free     those near their quota or on a tight disk
+
+The advice names a deletion, a compaction or a defragmentation only if the figures show that
+it helps.
 """
 
 from collections.abc import Iterator
@@ -36,7 +48,7 @@ from trioetcd.cli.tools.doctor.findings import (
 from trioetcd.cli.tools.monitor.cluster_facts import ClusterFacts, MemberFacts
 from trioetcd.server.storage.disk_policy import margin, second_database_room
 
-FRAGMENTED_BYTES, FRAGMENTED_SHARE = 100 << 20, 0.5
+MOSTLY_FREE_BYTES, MOSTLY_FREE_SHARE = 100 << 20, 0.5
 RECLAIM = "trioetcd ctl reclaim"
 KEEP_HISTORY = f"{RECLAIM} --keep-history"
 DISK_IS_FULL = "a disk is nearly full"
@@ -194,7 +206,7 @@ def _lack_to_repair(one: MemberFacts, facts: ClusterFacts) -> int:
     """The bytes that a member lacks for another one's database, and for a new log."""
     if not is_repairing(one):
         return 0
-    disks = disks_of(one)
+    disks = disks_of(one)  # the last one has the log, also if it is the only one
     needed = dict.fromkeys(disks, 0)
     for disk in disks:
         if disk.directory == "data":
@@ -236,19 +248,19 @@ def stepped_aside(facts: ClusterFacts) -> Iterator[Finding]:
 
 def nearly_full(facts: ClusterFacts) -> Iterator[Finding]:
     if _alarmed(facts):
-        return  # further findings would repeat this one
+        return  # `full` or `stepped_aside` reports the shortage
     shown = {name_of(one) for one in facts.members if is_aside(one) or _lack_to_repair(one, facts)}
     if disks := [disk for disk in _tight_disks(facts) if disk.member not in shown]:
         names = ", ".join(dict.fromkeys(disk.member for disk in disks))
         what = f"the disk of {names} is nearly full"
         yield Finding(Severity.WARNING, what, "; ".join(map(str, disks)), _disk_fix(facts))
-    if tight := _at_quota(facts):
-        is_over = all(size_of(one) > quota_of(one) > 0 for one in tight)
+    if near_quota := _at_quota(facts):
+        is_over = all(size_of(one) > quota_of(one) > 0 for one in near_quota)
         state = "has outgrown its quota" if is_over else "is nearly full"
         yield Finding(
             Severity.WARNING,
-            f"the database of {', '.join(map(name_of, tight))} {state}",
-            ", ".join(map(_of_quota, tight)),
+            f"the database of {', '.join(map(name_of, near_quota))} {state}",
+            ", ".join(map(_of_quota, near_quota)),
             _quota_fix(facts),
         )
 
@@ -259,7 +271,7 @@ def _no_space_to_defragment(facts: ClusterFacts) -> Iterator[Finding]:
     reported = [] if is_only_quota_alarmed else _tight_disks(facts)
     for one, _ in answering_members(facts):
         if not (has_room_for_copy(one) or is_aside(one)):
-            disk = disks_of(one)[0]
+            disk = disks_of(one)[0]  # of the database
             if disk in reported:
                 continue
             lack = used_of(one) - second_database_room(disk.space)
@@ -299,10 +311,11 @@ def _quota_fix(facts: ClusterFacts) -> tuple[str, ...]:
 
 
 def _disk_fix(facts: ClusterFacts) -> tuple[str, ...]:
+    """The advice for tight disks: make room, and reclaim if that returns space to a disk."""
     if lacks_writing_majority(facts):
         return (FULL_DISK,)
     fix = ways_to_free_a_disk(facts)
-    if _frees_a_disk(facts):
+    if _compaction_frees_a_disk(facts):
         return *fix, RECLAIM
     if DELETE_KEYS in fix or DELETE_OBJECTS in fix:
         fix = *fix, f"# deleted keys take space until you run: {RECLAIM}"
@@ -312,7 +325,7 @@ def _disk_fix(facts: ClusterFacts) -> tuple[str, ...]:
 
 def ways_to_free_a_disk(facts: ClusterFacts) -> tuple[str, ...]:
     """Deleting keys helps only the database's disk, and only if they take what it lacks."""
-    helps = any(_frees(disk, one, used_of(one)) for one, disk in _tight_data(facts))
+    helps = any(_gives_disk_room(disk, one, used_of(one)) for one, disk in _tight_data(facts))
     deletion = DELETE_OBJECTS if facts.is_kubernetes else DELETE_KEYS
     return (FULL_DISK, deletion) if helps else (FULL_DISK,)
 
@@ -347,12 +360,14 @@ def fragmented(facts: ClusterFacts) -> Iterator[Finding]:
 
 def is_filled_by_keys(facts: ClusterFacts) -> bool:
     """Whether a database is nearly full, and neither compaction nor defragmentation would help."""
-    tight = _at_quota(facts)
-    has_free_pages = any(is_fragmented(one) and not _has_full_pages(one) for one in tight)
-    return bool(tight) and not has_free_pages and not _frees_a_quota(facts)
+    near_quota = _at_quota(facts)
+    has_free_pages = any(
+        is_fragmented(one) and not _used_pages_fill_quota(one) for one in near_quota
+    )
+    return bool(near_quota) and not has_free_pages and not _compaction_frees_a_quota(facts)
 
 
-def _has_full_pages(one: MemberFacts) -> bool:
+def _used_pages_fill_quota(one: MemberFacts) -> bool:
     """Whether the pages in use alone fill the quota, so that a defragmentation is not enough."""
     return 0 < FULL_SHARE * quota_of(one) < used_of(one)
 
@@ -360,27 +375,27 @@ def _has_full_pages(one: MemberFacts) -> bool:
 def compaction_helps(facts: ClusterFacts) -> bool:
     """Whether discarding all old revisions ends a shortage, or else frees much."""
     if is_space_short(facts):
-        return _frees_a_quota(facts) or _frees_a_disk(facts)
+        return _compaction_frees_a_quota(facts) or _compaction_frees_a_disk(facts)
     share = _history_share(facts)
     return share >= HISTORY_SHARE and any(
         share * used_of(one) > FREE_BYTES for one in facts.members
     )
 
 
-def _frees_a_quota(facts: ClusterFacts) -> bool:
+def _compaction_frees_a_quota(facts: ClusterFacts) -> bool:
     share = _history_share(facts)
     return any(_database(one).is_freed_by_compaction(share) for one in _at_quota(facts))
 
 
-def _frees_a_disk(facts: ClusterFacts) -> bool:
+def _compaction_frees_a_disk(facts: ClusterFacts) -> bool:
     """A compaction frees nothing on a disk that has only the log."""
     share = _history_share(facts)
     return share >= HISTORY_SHARE and any(
-        _frees(disk, one, share * used_of(one)) for one, disk in _tight_data(facts)
+        _gives_disk_room(disk, one, share * used_of(one)) for one, disk in _tight_data(facts)
     )
 
 
-def _frees(disk: DiskFacts, one: MemberFacts, freed_bytes: float) -> bool:
+def _gives_disk_room(disk: DiskFacts, one: MemberFacts, freed_bytes: float) -> bool:
     """Whether a member has room on its database's disk once these bytes of its rows are gone.
 
     If a copy of the rest fits, a defragmentation returns all free pages to the disk.  Otherwise the
@@ -401,7 +416,8 @@ def _history_share(facts: ClusterFacts) -> float:
     if facts.history_share is not None:
         return facts.history_share
     latest = max((status.header.revision for _, status in answering_members(facts)), default=0)
-    return float(latest > max(map(_compact_revision, facts.members), default=0))
+    compacted = max(map(_compact_revision, facts.members), default=0)
+    return 1.0 if latest > compacted else 0.0
 
 
 def _compact_revision(one: MemberFacts) -> int:
@@ -439,16 +455,19 @@ def _database(one: MemberFacts) -> DatabaseSize:
 
 
 def is_nearly_full(one: MemberFacts, share: float = NEARLY_FULL_SHARE) -> bool:
+    """Whether the database's file is near its quota, whatever room its disk has."""
     return _database(one).is_above(share)
 
 
 def is_fragmented(one: MemberFacts) -> bool:
+    """Whether a defragmentation frees enough to be worth it when space is short."""
     return _database(one).is_fragmented
 
 
 def _is_mostly_free(one: MemberFacts) -> bool:
+    """Whether a defragmentation frees enough to be advised even without a shortage."""
     size, used = size_of(one), used_of(one)
-    return size - used > FRAGMENTED_BYTES and used < FRAGMENTED_SHARE * size
+    return size - used > MOSTLY_FREE_BYTES and used < MOSTLY_FREE_SHARE * size
 
 
 def _of_quota(one: MemberFacts) -> str:

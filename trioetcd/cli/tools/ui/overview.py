@@ -39,17 +39,17 @@ if TYPE_CHECKING:
 
 # Between two polls, while a page is open and while none is.  A poll takes tens of milliseconds of a
 # member's CPU time, which other clients wait for.
-SECONDS, IDLE_SECONDS = 5.0, 30.0
+POLL_SECONDS, IDLE_SECONDS = 5.0, 30.0
 OPEN_SECONDS = 10.0  # a page counts as open for this long after its last request
 WAKE_SECONDS = 1.0  # pause after a page was opened, since the browser needs the CPU first
-CLIENTS = 10  # that the page lists
+MAX_CLIENTS = 10  # that the page lists
 SAMPLES = 120  # polls of ten minutes
-LINKS = 500  # of one finding about applications
+MAX_LINKS = 500  # of one finding about applications
 # A poll waits for its timeouts when members stop answering.  Once it has taken this much longer
 # than the previous poll, the last result cannot be trusted.
 LATE_SECONDS = 3.0
 # The pause after a check of the applications is this many times as long as the check, but
-# between SECONDS and IDLE_SECONDS.
+# between POLL_SECONDS and IDLE_SECONDS.
 PAUSE_FACTOR = 10
 _NOT_YET = "Queues, schedules and quotas have not been checked yet."
 _NO_LEADER = "Queues, schedules and quotas cannot be checked without a leader."
@@ -64,9 +64,13 @@ class Monitor:
     The page must not show an old result as current, which two rules prevent:
 
     - A call of `cached` counts as an open page.  If none was open, the call shortens the long pause
-      between polls, and discards a result that is older than SECONDS, so that `latest` waits.
+      between polls, and discards a result that is older than POLL_SECONDS, so that `latest` waits.
     - While a poll takes LATE_SECONDS longer than the previous one, members have probably stopped
       responding.  The last result is then marked as outdated, and its health is not "good".
+
+    So the result is *absent* (`_overview` is empty, and `_has_overview` is not set), *current*, or
+    *outdated* (`_outdated_at` has passed).  Each poll sets that time when it begins, and clears it
+    to `inf` when it ends with a result that can be trusted.  The first poll is never late.
     """
 
     def __init__(self, invocation: Invocation, client: Client) -> None:
@@ -79,8 +83,8 @@ class Monitor:
         self._samples: deque[JSONObject] = deque(maxlen=SAMPLES)
         self._overview: JSONObject = {}  # the last result; empty if there is none, or it is too old
         self._has_overview = trio.Event()
-        self._polled_at = -inf
-        self._page_asked_at = -OPEN_SECONDS
+        self._polled_at = -inf  # when the last poll ended
+        self._page_asked_at = -OPEN_SECONDS  # the last call of `cached`
         self._pause = trio.CancelScope()  # around the sleep between two polls
         self._has_actors: dict[str, bool] = {}  # by endpoint: whether trioetcd answers there
 
@@ -94,7 +98,8 @@ class Monitor:
         now = trio.current_time()
         if not self._is_page_open:
             self._pause.deadline = min(self._pause.deadline, now + WAKE_SECONDS)
-            if self._overview and now - self._polled_at > SECONDS:  # an old "good" would mislead
+            is_old = now - self._polled_at > POLL_SECONDS
+            if self._overview and is_old:  # an old "good" would mislead
                 self._overview, self._has_overview = {}, trio.Event()
         self._page_asked_at = now
         if not self._overview:
@@ -134,24 +139,24 @@ class Monitor:
                 opened = list(self._namespaces)
                 self._applications = await check_applications(session, self._client, opened)
                 now = trio.current_time()
-                due = now + min(max(SECONDS, PAUSE_FACTOR * (now - began)), IDLE_SECONDS)
+                due = now + min(max(POLL_SECONDS, PAUSE_FACTOR * (now - began)), IDLE_SECONDS)
             await trio.sleep(WAKE_SECONDS)
 
     async def _poll_members(self) -> None:
         before: ClusterFacts | None = None
-        previous_at, took = trio.current_time(), inf
+        before_at, last_duration = trio.current_time(), inf
         while True:
             began = trio.current_time()
-            allowed = took + LATE_SECONDS
-            self._outdated_at = min(self._outdated_at, began + allowed)
+            allowed_duration = last_duration + LATE_SECONDS
+            self._outdated_at = min(self._outdated_at, began + allowed_duration)
             try:
                 facts = await gather_facts(self._invocation.session)
                 # Hashes read every key, so they are requested only to explain an alarm.
                 if any(kind == "CORRUPT" for _, kind in facts.alarms):
                     await add_hashes(self._invocation.session, facts)
                 now = trio.current_time()
-                await self._build_overview(facts, before, now - previous_at)
-                before, previous_at = facts, now
+                await self._build_overview(facts, before, now - before_at)
+                before, before_at = facts, now
             except (CommandFailed, OSError, ValueError) as error:  # as for a deleted certificate
                 what = Finding(
                     Severity.CRITICAL, "cannot read the status of the cluster", str(error)
@@ -164,28 +169,34 @@ class Monitor:
                 }
             self._polled_at = trio.current_time()
             self._has_overview.set()
-            took = self._polled_at - began
-            if took > allowed and self._overview["answering"] == len(self._overview["members"]):
+            last_duration = self._polled_at - began
+            # After a failure, "answering" is None, and equals no number of members.
+            have_all_responded = self._overview["answering"] == len(self._overview["members"])
+            if last_duration > allowed_duration and have_all_responded:
                 # A late poll in which all have responded is suspect: members may have stopped after
                 # their first responses.  So the result stays outdated, and the next poll begins.
                 continue
             self._outdated_at = inf
             with trio.CancelScope() as self._pause:
-                await trio.sleep(SECONDS if self._is_page_open else IDLE_SECONDS)
+                await trio.sleep(POLL_SECONDS if self._is_page_open else IDLE_SECONDS)
 
     async def _build_overview(
         self, facts: ClusterFacts, before: ClusterFacts | None, seconds: float
     ) -> None:
-        asked = (*before.members, *before.replicas) if before else ()
-        older = {one.endpoint: one.metrics for one in asked}
-        scrapes = {at: metrics for at, metrics in older.items() if metrics is not None}
+        """Set `_overview`.  Rates come from the metrics of the poll `before`, `seconds` ago."""
+        polled_before = (*before.members, *before.replicas) if before else ()
+        older = {one.endpoint: one.metrics for one in polled_before}
+        scrapes = {endpoint: metrics for endpoint, metrics in older.items() if metrics is not None}
         rows = await with_leases(self._invocation.session, facts, stats_of(facts, scrapes, seconds))
         if before is not None:
             facts.compare_with(before)
         found, shell = await examine(self._invocation, facts)
         await self._check_actors(facts)
         statuses = [status for _, status in answering_members(facts)]
-        self._obstacle = "" if facts.has_leader else _NO_LEADER if statuses else _NO_STATUS
+        if facts.has_leader:
+            self._obstacle = ""
+        else:
+            self._obstacle = _NO_LEADER if statuses else _NO_STATUS
         by_name = {one.name or one.endpoint: one for one in facts.members}
         self._samples.append(_sample(rows, trio.current_time()))
         members = [self._member(row, by_name.get(row.name)) for row in rows]
@@ -194,7 +205,7 @@ class Monitor:
             "answering": sum(one["role"] not in ("silent", "not started") for one in members),
             "is_listed": not facts.list_error,
             "has_leader": facts.has_leader if statuses else None,
-            "clients": heaviest_clients(facts)[:CLIENTS],
+            "clients": heaviest_clients(facts)[:MAX_CLIENTS],
             "findings": [_finding(one, shell) for one in found],
             "health": _health(facts, found),
             "backup": backup.summary(facts),
@@ -202,6 +213,11 @@ class Monitor:
         }
 
     def _member(self, row: MemberStats, one: MemberFacts | None) -> JSONObject:
+        """A member's row on the page.
+
+        One that gives no status has the role "silent".  If it has responded with a refusal, its
+        role is "unknown" and it counts as answering, unless it has another cluster's history.
+        """
         payload = {name: value for name, value in asdict(row).items() if value not in (None, "")}
         if row.error:
             payload["error"] = without_code(row.error)
@@ -255,7 +271,7 @@ def _finding(one: Finding, shell: Shell) -> JSONObject:
 def _with_applications(overview: JSONObject, report: Report) -> JSONObject:
     """Add the findings about applications, behind the cluster's own of the same severity."""
     added = [
-        {**_finding(one, Shell()), "links": links[:LINKS], "more_links": len(links[LINKS:])}
+        {**_finding(one, Shell()), "links": links[:MAX_LINKS], "more_links": len(links[MAX_LINKS:])}
         for one, links in report.links.items()
         if links
     ]

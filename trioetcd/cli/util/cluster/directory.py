@@ -148,6 +148,7 @@ def _free_name(parent: Path, name: str) -> Path:
 def _exchange(directory: Path, files: Files, aside: Path) -> None:
     """Put files and machines' folders in place, in order, and set their predecessors aside."""
     in_folder = f"{MACHINES}/"
+    # A machine's folder, machines/NAME, moves as a whole, and any other file by itself.
     entries = ("/".join(one.split("/")[:2]) if one.startswith(in_folder) else one for one in files)
     with _staged(directory, files) as staged, ExitStack() as undo:
         for entry in dict.fromkeys(entries):

@@ -150,14 +150,15 @@ def read_folder(host: Host, folder: Path, program: Path) -> Folder:
         drop_in = text_of(folder / UNITS / BACKUP_DROP_IN)
         units[BACKUP_DROP_IN] = contents.with_mount_point(drop_in, host.mount_point_of(backup))
     for unit, unit_text in units.items():
-        placed[f"{UNIT_DIRECTORY}/{unit}"] = _for(program, unit_text).encode()
+        placed[f"{UNIT_DIRECTORY}/{unit}"] = _unit_running(program, unit_text).encode()
     return Folder(variables, placed | {f"{CONFIGURATION}/{SETTINGS}": text.encode()})
 
 
-def _for(program: Path, unit: str) -> str:
+def _unit_running(program: Path, unit: str) -> str:
     """A unit that runs this program, and whose sandbox does not hide it."""
     needed = {str(program.parent), *CODE_DIRECTORIES}
     hidden = {path for path in needed if _is_within(path, HIDDEN_BY_SANDBOX)}
+    # The outermost of the hidden directories are mounted into the sandbox.
     shown = sorted(path for path in hidden if not _is_within(path, hidden - {path}))
     for path in (str(program), *shown):
         if not PLAIN_WORD.fullmatch(path):
@@ -190,7 +191,7 @@ class Installation:
         self._refuse_existing()
         if self._backup:
             self._check_backup_directory()
-        *files, settings_file = self._folder.files
+        *files, settings_file = self._folder.files  # `read_folder` puts the settings last
         with self._undo:
             account = self._account() or self._create_account()
             self._try_program(account)

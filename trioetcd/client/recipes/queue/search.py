@@ -45,10 +45,13 @@ class QueueSearch:
         If the caller `can_wait`, the newest plain items may be left out, provided that no item in
         the result should come after them.  The caller's watch, from `Heads.revision`, finds them.
         """
+        # `view.heads.plain` lists the first keys of the mixed range, and `view.plain` has the items
+        # among them.  The check only warns of keys that may be items of an old release.
         await check_listing(self._client, self._keys, self._memory, view, view.heads.plain)
         plain, revision = view.plain, view.revision
         if not view.shows_plain_items(needed):
             plain, revision = await self._surveyed(view, needed, can_wait=can_wait)
+        # Some keys are items only by a record of their failure, so no listing shows them as such.
         marked = await read_keys(self._client, view.marked_failures, view.revision)
         order = attrgetter("key" if self._keys.has_priorities else "mod_revision")
         plain = sorted([*plain, *filter(view.is_item, marked)], key=order)
@@ -69,6 +72,7 @@ class QueueSearch:
         while True:
             revision = min(survey.revision, view.revision)  # the survey lacks nothing up to here
             found = await self._first_unchanged(survey, view, needed)
+            # The items that no consumer has claimed.
             free = [
                 kv for kv in (*found, *view.sequenced, *view.delayed) if kv.key not in view.held
             ]
@@ -77,6 +81,9 @@ class QueueSearch:
             if has_priorities:  # a young item may have any priority
                 is_enough, is_in_order = False, not free
             else:
+                # A page may have ended within the transaction at `revision + 1`.  What the survey
+                # lacks of it is no older than the items found, so those count.  But it is missing
+                # from the result, so a consumer that could claim them must read on.
                 is_enough = sum(kv.mod_revision <= revision + 1 for kv in found) >= needed
                 is_in_order = all(kv.mod_revision <= revision for kv in free)
             if is_enough or revision == view.revision:
@@ -88,7 +95,8 @@ class QueueSearch:
     async def _valid_survey(self, view: View) -> Survey:
         """The client's survey, or a new one after a restore, which can bring old items back."""
         known, current = self._memory.survey.revision, view.revision
-        if current < known:  # another consumer may only have a newer view
+        # Consumers share the survey, so it may be ahead of this view without any restore.
+        if current < known:
             current = (await self._client.range(self._keys.items, b"", keys_only=True)).revision
         if not known <= current < known + BUMPED_REVISIONS:
             self._memory.survey = Survey()
@@ -110,7 +118,8 @@ class QueueSearch:
             # The page may end among the keys of one transaction.
             until = page[-1].mod_revision - 1 if page.more else view.revision
             survey.add(keys, page, since, until)
-            survey.has_caught_up = not page.more
+            survey.has_caught_up = not page.more  # only then may a watch continue it
+            # Without priorities, the oldest items come first, so one page with an item may do.
             if until > since and not keys.has_priorities and any(map(keys.is_item, page)):
                 return
             if limit < MAX_PAGE_KEYS or until == since:  # one revision may have filled the page

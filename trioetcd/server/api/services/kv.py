@@ -9,12 +9,20 @@ A read takes the first of three ways that fits it:
 2. `_answer_range` and `_answer_txn` respond at once if the read is *short*: it fits into one step.
 3. Otherwise they return a cursor, which `Reads` continues in the client's turns.
 
-Even a small read takes the third way once its batch has used up its time (`Batch.is_spent`), and
-may do so while a long write is half applied (`Store.has_unpublished`).
+Even a small read may take the third way while a long write is half applied
+(`Store.has_unpublished`), or while `Batch.is_spent`.  `_timed` sets that flag anew for each read:
+the batch has used up its time, or the call was admitted as a long one.  `_answer_key` also sets it
+when a large value meets a full backlog, so that the next keys are not read only to be dropped.
 
 A response that may be large needs `admit`, which reserves space in the connection's backlog.  That
 has one account for `short` responses, and one for `long` ones.  If `admit` returns False, the
 handler returns without a response, and runs again when the client has read enough.
+`call.account` is then the one that has admitted it.  After any wait, the dispatcher resumes a call
+at `call.next_step`, or else at the start of the method's handler.
+
+A write has two measures.  Its *growth*, the third argument of `propose`, is what it takes of the
+storage quota; a deletion has none.  Its *cost* is its work, which limits the writes in flight.
+`propose` adds the cost that the request shows to `batch.cost`, and handlers add that of its ranges.
 Source: etcd server/etcdserver/api/v3rpc/key.go, quota.go; server/etcdserver/v3_server.go.
 """
 
@@ -145,7 +153,7 @@ class KVService:
         txn = decode_txn(call.payload) or txn_of(parse(_TxnRequest, call))
         facts = TxnFacts()
         work = check_txn_incrementally(txn, self._max_txn_ops, facts)
-        for _ in work:  # it has paused, so the transaction is long
+        for _ in work:  # it has paused, so the transaction is long; the step's end collects those
             batch.gather(self._validate_later, (call, txn, facts, work))
             return
         self._accept_txn(txn, facts, call, batch)
@@ -198,7 +206,9 @@ class KVService:
             else:
                 call.reply(self._header(revision) + body)
                 return None
-        return TxnCursor(store, txn), facts.values + estimate(store.index, facts.intervals)[1]
+        cursor = TxnCursor(store, txn)
+        _, values_in_ranges = estimate(store.index, facts.intervals)
+        return cursor, facts.values + values_in_ranges
 
     # -- Ranges
 
@@ -225,10 +235,13 @@ class KVService:
         return answer, request.serializable
 
     def _answer_key(self, key: bytes, revision: int, call: UnaryCall, batch: Batch) -> None:
-        """Answer a read of one key; `revision` as in the request."""
+        """Answer a read of one key at `revision`; 0 is the current one.
+
+        A small value is sent even if the backlog is full.  What has to wait becomes a range.
+        """
         store = self._store
-        must_wait = batch.is_spent and call.connection.backlog.short.is_full
-        if not (must_wait or store.has_unpublished):
+        is_in_vain = batch.is_spent and call.connection.backlog.short.is_full
+        if not (is_in_vain or store.has_unpublished):
             try:
                 if batch.auth_enabled:
                     self._auth.require_read(batch.user(call), key)
@@ -267,7 +280,11 @@ class KVService:
         call: UnaryCall,
         batch: Batch,
     ) -> None:
-        """Run and time a read.  If `answer` returns a cursor, `Reads` continues it in slices."""
+        """Run and time a read.  If `answer` returns a cursor, `Reads` continues it in slices.
+
+        It may wait for the backlog twice: before it reads, if the short account is full, and when
+        it has turned out to be long, for space for all of its values.  A count waits for neither.
+        """
         backlog = call.connection.backlog
         is_long = call.account is backlog.long  # it was admitted as a list, which takes turns
         is_count = isinstance(request, RangePlan) and request.count_only  # returns little
@@ -288,7 +305,8 @@ class KVService:
                 self._note_read(kind, batch.waited, began, True)
             return
         note = partial(self._note_read, kind, batch.waited, began)
-        (cursor, values), finish = long_read, partial(self._finish_range, batch.user(call), note)
+        cursor, values = long_read
+        finish = partial(self._finish_range, batch.user(call), note)
         if is_count or self._dispatcher.admit(call, size_of_long_read(values)):
             self._reads.read(cursor, call, finish)
         else:

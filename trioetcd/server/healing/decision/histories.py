@@ -82,6 +82,11 @@ def compare_origins(own: Own, peer: Peer) -> Verdict | None:
 
 
 def _against_rival(own: Own, peer: Peer) -> Verdict:
+    """Keep apart from a rival, and stop serving as well if it is of this member's real cluster.
+
+    That needs the rival's member list.  This member serves on if its history supersedes a
+    leaderless one, if it has most of the older voters, or if the rival is only a copy.
+    """
     is_leftover = own.was_restored_or_forced and peer.id not in own.membership.members
     reason = _LEFTOVER if is_leftover else _RIVAL
     verdict = Verdict(Action.KEEP_APART, "other-history", reason, ForeignHistory())
@@ -223,6 +228,11 @@ def enter_history(own: Own, peer: Peer) -> Verdict | None:
 
 
 def _from_testimony(own: Own, peer: Peer, testimony: Testimony) -> Verdict:
+    """Decide whether this member is new to the caller's cluster.
+
+    `listed` is the caller's member list, and `views` has those of the voters that were asked, with
+    None where there is none.  `has_waited` lets fewer witnesses suffice.
+    """
     listed, views, has_waited = testimony
     # A caller whose database is lost or outdated cannot say who the voters are.
     if listed is None or not (listed.has_history and listed.member(own.id)):

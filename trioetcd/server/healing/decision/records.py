@@ -20,6 +20,11 @@ MAX_TWINS = 4  # only those with a failing disk need this record
 
 
 def after_verdict(own: Own, peer: Peer, verdict: Verdict) -> Evidence:
+    """This member's evidence, with what it must remember of a verdict across restarts.
+
+    That is: it is a twin itself, the peer is one, it has kept its restore against the peer's
+    history, or the peer belongs to its real cluster.  Other verdicts change nothing.
+    """
     evidence, theirs = own.evidence, peer.standing
     if verdict.action is Action.STAY_OUT:
         return replace(evidence, is_twin=True)

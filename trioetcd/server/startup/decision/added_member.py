@@ -18,6 +18,10 @@ from trioetcd.server.startup.survey import Survey
 
 
 def decide_as_added_member(settings: NodeSettings, survey: Survey) -> Plan:
+    """The first list that has this member decides: it recovers if it has run, and else joins.
+
+    It is refused only once the survey is complete, and waits for a while if DNS may be the cause.
+    """
     refusal = lookup_error = ""
     for peer, view in survey.views.items():
         if not view.members:

@@ -40,18 +40,27 @@ class InitialCluster:
 
 
 def decide_as_initial_member(settings: NodeSettings, survey: Survey) -> Plan:
+    """Try the header's cases in order.  The caller has found at least one peer with a history.
+
+    A listed member `has_published` once it has run, and a view `awaits` an id that it lists and
+    that has not.  `is_started` only means that the entry has a name, which an initial member has
+    from the bootstrap on, and one from `member add` lacks.
+    """
     initial = InitialCluster(settings)
     own, views = initial.own, survey.histories.values()
     assert own is not None  # the settings have been checked
     # The peers' member lists that have this member's peer URL, each with that entry.
     listings = [(view, listed) for view in views if (listed := view.member_at(own.peer_urls))]
+    # It has lost its disk.  One witness outweighs all others, since a fresh log could vote twice.
     for view, listed in listings:
         if initial.expects_back(view, listed):
             if _recovery_needs_leader(initial, view) and survey.lacks_leader:
                 return _awaiting_leader(settings, survey)
             return recover_as(settings, view, listed)
+    # It is the last to start: every peer is in the cluster of these settings, and waits for it.
     if all(view.cluster_id == initial.id and view.awaits(own.id) for view in views):
         return BOOTSTRAP_LATE
+    # It was added: a peer has an entry at its URL, or under its id, that no process has used.
     for view, listed in listings:
         if not listed.is_started or view.awaits(own.id):
             return join_as(view, listed)

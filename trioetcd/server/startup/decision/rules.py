@@ -37,6 +37,11 @@ from trioetcd.server.startup.survey import JOIN_URLS, Survey, has_heard_most
 
 
 def decide(settings: NodeSettings, disk: DiskState, survey: Survey, *, is_embedded: bool) -> Plan:
+    """Select the rules by what the disk holds: nothing usable, no data, or a member's data.
+
+    A replica may first have to compare itself with its cluster.  A member whose log is incomplete
+    needs a new one, unless the rest fits its database and it is alone or forced.
+    """
     if disk.condition is Condition.UNUSABLE:
         return Plan(Action.REFUSE, "unusable", disk.problem)
     if disk.is_blank and settings.force_new_cluster:

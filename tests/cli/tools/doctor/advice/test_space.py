@@ -162,7 +162,7 @@ def test_free_pages_are_returned_and_the_history_stays(monkeypatch):
         await operator.expect_health()
         assert await operator.ctl("get key --rev=10") == "key\nvalue\n"
 
-    monkeypatch.setattr(disk_space, "FRAGMENTED_BYTES", MIB)
+    monkeypatch.setattr(disk_space, "MOSTLY_FREE_BYTES", MIB)
     operate(play, 1, real_storage=True)
 
 
