@@ -11,6 +11,7 @@ from tests.writing import under_writes
 from trioetcd.cli.tools.export import import_writer
 from trioetcd.cli.tools.export.export_format import FileHeader, Item, tail
 from trioetcd.cli.tools.export.import_notes import IMPORTED, OLD_IMPORTED, OLD_RECORD, RECORD
+from trioetcd.wire.errors import QuotaExceeded
 
 
 @pytest.fixture
@@ -227,6 +228,28 @@ async def test_equal_keys_count_as_imported_unless_other_keys_share_their_revisi
     assert "nothing is new" in await imported(terminal, export("a=1 b=1 d=1", 10))
     assert REFUSED in await imported(terminal, export("c=2", 20, since=10))
     assert "2 changed" in await imported(terminal, export("a=2 d=2", 20, since=10))
+
+
+@pytest.mark.slow
+async def test_a_key_that_its_quota_refuses_is_not_written_without_its_guard(
+    terminal, export, monkeypatch
+):
+    await terminal.run("quota", "set", "b", "--keys", "0")
+    commit = import_writer._commit
+
+    async def write_after_a_refusal(session, items, *guards):
+        try:
+            return await commit(session, items, *guards)
+        except QuotaExceeded:
+            if len(items) == 1:
+                await terminal.run("quota", "remove", "b")
+                await terminal.run("put", "b", "mine")
+            raise
+
+    monkeypatch.setattr(import_writer, "_commit", write_after_a_refusal)
+    output = await imported(terminal, export("a=1 b=1", 10))
+    assert await keys(terminal) == "a=1 b=mine"
+    assert re.search(r'key "b": .*quota exceeded', output)
 
 
 @pytest.mark.slow

@@ -10,7 +10,14 @@ import trio
 
 from trioetcd.cli.ctl.session import error_text
 from trioetcd.cli.errors import CommandFailed
-from trioetcd.wire.errors import EtcdError, Refused, RequestTooLarge, Status, TooManyOperations
+from trioetcd.wire.errors import (
+    EtcdError,
+    QuotaExceeded,
+    Refused,
+    RequestTooLarge,
+    Status,
+    TooManyOperations,
+)
 from trioetcd.wire.go import go_quote
 
 BATCH_ITEMS, BATCH_BYTES = 100, 512 * 1024  # servers accept 128 and 1.5 MiB by default
@@ -38,7 +45,7 @@ async def send_batch[T](
     describe: Callable[[T], str],
     also_split: tuple[type[EtcdError], ...] = (),
 ) -> None:
-    """Send a batch, and its halves in order if it exceeds a limit or fails with `also_split`.
+    """Send a batch, and its halves in order if it is too large or fails with `also_split`.
 
     Raises:
         CommandFailed: the server has rejected the batch; `describe` names the item.
@@ -46,7 +53,7 @@ async def send_batch[T](
     try:
         await send(batch)
     except EtcdError as error:
-        if len(batch) == 1 or not (exceeds_limit(error) or isinstance(error, also_split)):
+        if len(batch) == 1 or not (may_pass_in_parts(error) or isinstance(error, also_split)):
             others = f" and {len(batch) - 1} more" if len(batch) > 1 else ""
             raise CommandFailed(f"{describe(batch[0])}{others}: {error_text(error)}") from error
         middle = len(batch) // 2
@@ -54,8 +61,15 @@ async def send_batch[T](
             await send_batch(half, send, describe, also_split)
 
 
+def may_pass_in_parts(error: EtcdError) -> bool:
+    """Whether a batch is too large for a request, or for what is left of a quota."""
+    return exceeds_limit(error) or isinstance(error, QuotaExceeded)
+
+
 def exceeds_limit(error: EtcdError) -> bool:
     """Whether etcd, or gRPC on either side, has rejected a message for its size."""
+    if isinstance(error, QuotaExceeded):  # it has the same status as gRPC's limit
+        return False
     is_grpc = isinstance(error, Refused) and error.status is Status.RESOURCE_EXHAUSTED
     return is_grpc or isinstance(error, RequestTooLarge | TooManyOperations)
 

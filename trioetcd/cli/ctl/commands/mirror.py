@@ -12,7 +12,7 @@ from functools import partial
 
 import trio
 
-from trioetcd.cli.ctl.batches import describe_key, exceeds_limit, run_parallel, send_batch
+from trioetcd.cli.ctl.batches import describe_key, may_pass_in_parts, run_parallel, send_batch
 from trioetcd.cli.ctl.command import Command, Invocation
 from trioetcd.cli.ctl.commands.keys import encoded
 from trioetcd.cli.ctl.compacted_revision import Changed, changed_at
@@ -120,7 +120,7 @@ async def _retry_until_answered(write: Callable[[], Awaitable[object]]) -> None:
             await write()
             return
         except EtcdError as error:
-            if exceeds_limit(error):
+            if may_pass_in_parts(error):
                 raise
             if not classify(error).is_transient:
                 raise CommandFailed(error_text(error)) from error
