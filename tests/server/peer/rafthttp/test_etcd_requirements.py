@@ -3,11 +3,14 @@
 The test plays member `c`, which runs etcd, next to two trioetcd members.
 """
 
+import errno
 import json
+import os
 from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager
 from dataclasses import dataclass, field
 from types import SimpleNamespace
+from unittest.mock import Mock
 
 import pytest
 import trio
@@ -21,7 +24,8 @@ from trioetcd.actors.bolt.snapshot_contents import buckets_for_etcd
 from trioetcd.actors.bolt.writer import BoltWriter
 from trioetcd.actors.cluster.membership import CLUSTER, DOWNGRADE_KEY, MEMBERS, downgrade_target
 from trioetcd.actors.kernel import InlineExecutor
-from trioetcd.actors.raft.types import Entry, Message, MessageType
+from trioetcd.actors.raft.types import Entry, Message, MessageType, SnapshotMetadata
+from trioetcd.actors.wal.disk import RealDisk
 from trioetcd.server.node.ports import PEER_KEEP_ALIVE, PEER_LIMITS, Answers, make_port
 from trioetcd.server.peer.rafthttp.client import Dialer
 from trioetcd.server.peer.rafthttp.messages import snapshot_to_etcd, to_etcd, without_v2_requests
@@ -238,6 +242,21 @@ async def test_a_snapshot_from_etcd_keeps_the_members_and_the_downgrade(
         assert downgrade_target(kept[0].get(CLUSTER, DOWNGRADE_KEY)) == "3.5.0"
         for bucket in (MEMBERS, CLUSTER):
             assert kept[0].scan(bucket, b"", None, 9) == parts.rows.scan(bucket)
+
+
+async def test_a_snapshot_that_finds_no_room_for_its_rows_leaves_no_open_file(tmp_path):
+    async def body() -> AsyncIterator[bytes]:
+        yield framed(snapshot_to_etcd(Message(MessageType.SNAPSHOT, 1), SnapshotMetadata(), b""))
+
+    engine = Mock(**{"receive.side_effect": OSError(errno.ENOSPC, "full")})
+    files = SnapshotFiles(
+        RealDisk(), str(tmp_path), Mock(engine=engine), InlineExecutor(), lambda *_: ""
+    )
+    descriptors = len(os.listdir("/dev/fd"))
+    with pytest.raises(OSError, match="full"):
+        await files.receive(body())
+    assert len(os.listdir("/dev/fd")) <= descriptors
+    assert not list(tmp_path.iterdir())
 
 
 def test_v2_requests_in_the_log_are_sent_as_v3_requests():

@@ -7,6 +7,7 @@ Source: etcd server/etcdserver/api/rafthttp/snapshot_sender.go, http.go; api/sna
 
 import errno
 from collections.abc import AsyncIterator, Callable, Iterator
+from contextlib import closing
 
 import h11
 import trio
@@ -169,20 +170,18 @@ class SnapshotFiles:
     ) -> None:
         """Copy the rows in batches, so that the live database can commit in between."""
         engine = self._rows.engine
-        source = await self._executor.run(self._disk.open, path)
-        received = await self._executor.run(engine.receive, self._rows.durable_index)
-        try:
-            reader = await self._executor.run(BoltReader, source, source.size)
-            steps = _copy_rows(received, reader, metadata, members)
-            while await self._executor.run(next, steps, False):
-                self._require_room(WRITE_BYTES)
-            await self._executor.run(engine.keep, received, metadata.index)
-        except BaseException:
-            with trio.CancelScope(shield=True):
-                await self._executor.run(engine.discard, received)
-            raise
-        finally:
-            source.close()
+        with closing(await self._executor.run(self._disk.open, path)) as source:
+            received = await self._executor.run(engine.receive, self._rows.durable_index)
+            try:
+                reader = await self._executor.run(BoltReader, source, source.size)
+                steps = _copy_rows(received, reader, metadata, members)
+                while await self._executor.run(next, steps, False):
+                    self._require_room(WRITE_BYTES)
+                await self._executor.run(engine.keep, received, metadata.index)
+            except BaseException:
+                with trio.CancelScope(shield=True):
+                    await self._executor.run(engine.discard, received)
+                raise
 
 
 def _copy_rows(
