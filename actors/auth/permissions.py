@@ -94,12 +94,16 @@ NO_KEYS = KeyRanges(())
 ALL_KEYS = KeyRanges([(b"\0", OPEN_END)])
 
 
-# -- A role's permissions: one for each range of keys, sorted by the first key.
+# -- A role's permissions, sorted by the first key.
 # Source: etcd server/auth/store.go (RoleGrantPermission, RoleRevokePermission).
 
 
 def with_permission(role: authpb.Role, given: authpb.Permission) -> authpb.Role:
-    """The role with a permission, which replaces one on the same keys."""
+    """The role with a permission, which replaces one on the same keys.
+
+    Like etcd, it looks only at the first permission that begins at that key.  If that has another
+    end, the new one is added.  All members of a cluster must apply a grant alike.
+    """
     changed = authpb.Role()
     changed.CopyFrom(role)  # much faster than a list of its permissions
     permissions = changed.keyPermission
