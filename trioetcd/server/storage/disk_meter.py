@@ -83,6 +83,11 @@ class DiskMeter:
         return self._usage
 
     def _usage_of(self, spaces: tuple[Space, Space]) -> Usage:
+        """Compute the figures, and tell the snapshotter whether to remove old segments early.
+
+        `log_surplus` is what removing those segments would free.  `copy_slack` is what then stays
+        free on the database's disk, next to a copy of the database.
+        """
         rows, log, (data, wal) = self._backend.backend, self._raft_log, spaces
         size, in_use = rows.engine.size(), rows.engine.size_in_use()
         # The segments before the last can be removed after a snapshot, unless all are to be kept.
@@ -99,8 +104,9 @@ class DiskMeter:
             tombstones=min(len(self._store.index) * TOMBSTONE_BYTES, MAX_TOMBSTONES_BYTES),
         )
         # Old segments make way for a defragmentation, whether or not its space is reserved.
-        left = wal.free - margin(wal) - in_use * usage.is_shared
-        self._snapshotter.frees_log = obsolete > 0 and left < 2 * SEGMENT_BYTES
+        copy_on_wal_disk = in_use if usage.is_shared else 0
+        free_after_copy = wal.free - margin(wal) - copy_on_wal_disk
+        self._snapshotter.frees_log = obsolete > 0 and free_after_copy < 2 * SEGMENT_BYTES
         if self._backend.is_stalled:  # no free page has helped, and no snapshot can free the log
             usage = usage._replace(log_surplus=min(usage.log_surplus, 0))
         else:

@@ -113,6 +113,9 @@ class Connection:
     did not accept.  It lasts for good after an error, and after `_close` has closed our half, which
     follows a connection fault, or a GOAWAY once its calls are over.  `_is_closed` is set when the
     input has ended, for whatever reason.  From then on no output is written and no timer is set.
+
+    `streams.is_flush_due` is true while a flush is sure to follow: one is scheduled or running, or
+    input is being handled.  New output then schedules none.
     """
 
     def __init__(
@@ -252,7 +255,7 @@ class Connection:
     def end_batch(self) -> None:
         flushes = self._streams.consumer_flushes
         while flushes:
-            flushes.pop()(True)
+            flushes.pop()(True)  # True tells a `Flush` that the port's batch has ended
         if self._submitted:
             began = self._now()
             while self._submitted:
@@ -453,7 +456,10 @@ class Connection:
         self._acknowledge_bandwidth_pings(now)
 
     def _acknowledge_bandwidth_pings(self, now: float) -> None:
-        """Send the acknowledgements that are due, or set the timer for them."""
+        """Send the acknowledgements that are due, or set the timer for them.
+
+        A client sends these pings to estimate the bandwidth, so their acknowledgements may wait.
+        """
         pings = self._protocol.bandwidth_pings
         answers = pings.take_acks(now, is_output_waiting=self._streams.send_queue.size > 0)
         if answers:

@@ -73,12 +73,14 @@ class LeaseService:
             request.ID = self._ids.next_lease()
         self._holders.granting(request.ID, call.context.metadata)
         self._dispatcher.propose(_GRANT, request.SerializeToString(), LEASE_BYTES, call, batch)
-        batch.cost += KEY_BYTES  # a lease takes as long as two keys
+        # In the client's write window a grant counts as two keys, and `propose` has charged one.
+        batch.cost += KEY_BYTES
 
     def revoke(self, call: UnaryCall, batch: Batch) -> None:
         batch.known_user(call)
         parse_flat(etcdserverpb.LeaseRevokeRequest, call)
-        self._dispatcher.propose(_REVOKE, call.payload, 0, call, batch)
+        # Without growth, it is accepted even if the database is full.
+        self._dispatcher.propose(_REVOKE, call.payload, growth=0, call=call, batch=batch)
 
     def time_to_live(self, call: UnaryCall, batch: Batch) -> None:
         """Remaining time of a lease; -1, not an error, if there is no such lease."""
@@ -88,7 +90,7 @@ class LeaseService:
         if request.keys:
             self._permissions.checks.lease_read(user, [lease_id])
             if not self._dispatcher.admit(call, size_of(1 + self._router.count_keys(lease_id))):
-                return
+                return  # the backlog is full; the dispatcher passes the call in again
             respond = partial(self._answer_keys, call, lease_id, user, self._auth.revision)
         else:
             respond = partial(self._answer_time_left, call, lease_id)
@@ -127,6 +129,7 @@ class LeaseService:
 
     def leases(self, call: UnaryCall, batch: Batch) -> None:
         parse(etcdserverpb.LeaseLeasesRequest, call)
+        # Reserve space for the response, in which SLICE_LEASES ids count as one value.
         if self._dispatcher.admit(call, size_of_long_read(self._router.count // SLICE_LEASES)):
             batch.gather(self._list_later, call)
 

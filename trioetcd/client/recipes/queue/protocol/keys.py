@@ -45,32 +45,35 @@ _RETRY = re.compile(
 _PRIORITY = re.compile(rb"(\d{5})/")
 _SEQUENCED = re.compile(rb"~seq-([0-9a-f]{16})")
 _STAMP = re.compile(rb"-(?P<time>\d{16})-[0-9a-f]{8}(?:-(?P<digest>[0-9a-f]{32}))?(?:/\d+)?\Z")
-_ANY_STAMP = rb"\d{16,}-[0-9a-f]{8}(?:-[0-9a-f]{32})?"
-_ANY_PRIORITY = rb"(?:[0-5]\d{4}|6[0-4]\d{3}|65[0-4]\d\d|655[0-2]\d|6553[0-5])"  # up to LOWEST
+_STAMP_FORM = rb"\d{16,}-[0-9a-f]{8}(?:-[0-9a-f]{32})?"
+_PRIORITY_FORM = rb"(?:[0-5]\d{4}|6[0-4]\d{3}|65[0-4]\d\d|655[0-2]\d|6553[0-5])"  # up to LOWEST
 # What follows `NAME/` in the key of an item.
 # Source: etcd client/v3/experimental/recipes/key.go (newUniqueKV, newSequentialKV).
-_FORMS = b"|".join(
+_ITEM_FORMS = b"|".join(
     [
-        rb"~seq-[0-9a-f]{16}-" + _ANY_STAMP,  # `Queue.put` since 0.6
+        rb"~seq-[0-9a-f]{16}-" + _STAMP_FORM,  # `Queue.put` since 0.6
         rb"~seq-[0-9a-f]{16}-[0-9a-f]{8}",  # 0.5
         rb"[1-9]\d{18}",  # Go's queue: the nanoseconds since 1970
-        _ANY_PRIORITY + rb"/\d{16,}-" + _ANY_STAMP + rb"/\d+",  # `PriorityQueue.put` since 0.6
-        _ANY_PRIORITY + rb"/\d{16}",  # up to 0.5, and Go's priority queue
+        _PRIORITY_FORM + rb"/\d{16,}-" + _STAMP_FORM + rb"/\d+",  # `PriorityQueue.put` since 0.6
+        _PRIORITY_FORM + rb"/\d{16}",  # up to 0.5, and Go's priority queue
         _RETRY.pattern,  # any key that a worker has delayed
     ]
 )
-_ITEM = re.compile(_FORMS, re.DOTALL)
-_NESTED_ITEM = re.compile(rb".*/(?:%b)" % _FORMS, re.DOTALL)
+_ITEM = re.compile(_ITEM_FORMS, re.DOTALL)
+_NESTED_ITEM = re.compile(rb".*/(?:%b)" % _ITEM_FORMS, re.DOTALL)
 # The items of releases up to 0.4.  Locks and programs' records have such keys too, so this form
 # alone makes no item.  But the key may still be queued work, or an older worker may have begun it.
 _OLD_ITEM = re.compile(rb"[0-9a-f]{16}")
-_ALL_FORMS = _FORMS + b"|" + _OLD_ITEM.pattern
-_CLAIM_FORMS = _ALL_FORMS + rb"|~ticket-[0-9a-f]{16}|~reserve-\d"  # what follows `__claims/NAME/`
+_ITEM_OR_OLD_FORMS = _ITEM_FORMS + b"|" + _OLD_ITEM.pattern
+# What follows `__claims/NAME/`.
+_CLAIM_FORMS = _ITEM_OR_OLD_FORMS + rb"|~ticket-[0-9a-f]{16}|~reserve-\d"
 _NESTED_CLAIM = re.compile(rb"(.*?/)(?:%b)" % _CLAIM_FORMS, re.DOTALL)
 _PRIVATE_FORMS = rb"\d{5}|(?:dead|ids|used)/[0-9a-f-]{16,}"  # what follows `__NAME/`
 _NESTED_PRIVATE = re.compile(rb"(?:.*/)?(?:%b)" % _PRIVATE_FORMS, re.DOTALL)
-_ANY_ITEM = re.compile(rb"/(?:%b)\Z" % _ALL_FORMS, re.DOTALL)
-_ANY_PRIVATE = re.compile(rb"/(?:%b)\Z" % _PRIVATE_FORMS)
+_ITEM_OF_ANY_QUEUE = re.compile(rb"/(?:%b)\Z" % _ITEM_OR_OLD_FORMS, re.DOTALL)
+_PRIVATE_OF_ANY_QUEUE = re.compile(rb"/(?:%b)\Z" % _PRIVATE_FORMS)
+# A run is a prefix whose keys the census counts without listing them.  In order: the items of
+# `Queue.put`, delayed items of one priority, items of one priority, and dead letters or old items.
 # The zeros are the first digits of a revision, also after the jump of a restore.
 _RUN = re.compile(rb"~seq-0|~retry-\d{5}-|\d{5}/00|0000")
 
@@ -254,7 +257,9 @@ class QueueKeys:
 def is_queue_key(key: bytes) -> bool:
     """Whether a key has a form that some queue uses, with any name and in any namespace."""
     private = key.partition(b"__")[2]
-    return bool(CLAIMS in key or _ANY_ITEM.search(key) or _ANY_PRIVATE.search(private))
+    return bool(
+        CLAIMS in key or _ITEM_OF_ANY_QUEUE.search(key) or _PRIVATE_OF_ANY_QUEUE.search(private)
+    )
 
 
 def stamp(microseconds: int, random: int, digest: bytes) -> bytes:
