@@ -139,7 +139,7 @@ def _why_running(one: MemberFacts, facts: ClusterFacts) -> tuple[str, ...]:
     if cause_of(one.error) is Cause.PEER_PORT:
         return (" is not a client port",)
     if connection_problem(one.error) in TLS_PROBLEMS:
-        fix = "# it is running, but TLS fails: check --cacert, --cert and --key"
+        fix = "# it is running, but TLS fails: check --cacert, --cert and --key, and its log"
         return " cannot be reached over TLS", fix
     if cause_of(one.error) in LOGIN_ERRORS:
         fix = "# it is running, but rejects this user: check --user and --password"
