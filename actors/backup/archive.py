@@ -65,7 +65,11 @@ class BadFile(BackupError):
 
 
 def open_archive(
-    url: str, key_file: str | os.PathLike[str] | None, note: Callable[[str], None] | None = None
+    url: str,
+    key_file: str | os.PathLike[str] | None,
+    note: Callable[[str], None] | None = None,
+    *,
+    mount_point: str = "",
 ) -> Archive:
     """Check the URL and read the key; the destination is not contacted.
 
@@ -73,7 +77,7 @@ def open_archive(
     """
     bucket, path = parse_location(url)
     key = read_key(key_file) if key_file else None
-    return Archive(Bucket(bucket, path, note) if bucket else Directory(path), key)
+    return Archive(Bucket(bucket, path, note) if bucket else Directory(path, mount_point), key)
 
 
 class Archive:

@@ -13,6 +13,7 @@ from typing import NamedTuple, Protocol
 
 from trioetcd.actors.backup.layout import unfinished_name
 from trioetcd.actors.wal.disk import RealDisk, write_file
+from trioetcd.wire.support.portability import os_mounts
 from trioetcd.wire.support.sandbox import sandbox_hint
 
 READ_BYTES = 1 << 20
@@ -28,6 +29,17 @@ class DestinationError(BackupError):
 
 class FileMissing(DestinationError):
     """A file or its folder does not exist."""
+
+
+class NotMounted(DestinationError):
+    """The volume of a directory is not mounted."""
+
+    def __init__(self, mount_point: str) -> None:
+        super().__init__(
+            f"nothing is mounted at {mount_point}: mount that volume, or correct "
+            "--backup-mount-point"
+        )
+        self.mount_point = mount_point
 
 
 class FileLocked(DestinationError):
@@ -90,21 +102,34 @@ def try_file(destination: Destination, path: str) -> None:
 
 
 class Directory:
-    """A directory, usually on a network file system.  Only the owner can read the files."""
+    """A directory, usually on a network file system.  Only the owner can read the files.
 
-    def __init__(self, path: str) -> None:
+    A mount point without its volume looks like an empty directory, but is on the local disk.  So
+    with a `mount_point`, no timeline is looked for or begun until the volume is mounted.
+    """
+
+    def __init__(self, path: str, mount_point: str = "") -> None:
         self.url = path
+        self._mount_point = mount_point
         self._disk = RealDisk()
 
+    def _require_volume(self) -> None:
+        with _errors(self._mount_point):
+            if self._mount_point and not os_mounts.is_mounted(self._mount_point):
+                raise NotMounted(self._mount_point)
+
     def prepare(self) -> None:
+        self._require_volume()
         with _errors(self.url):
             self._disk.mkdir(self.url)
 
     def folders(self) -> list[str]:
+        self._require_volume()  # first, since it could arrive between a listing and a later check
         with _errors(self.url), os.scandir(self.url) as entries:
             return sorted(entry.name for entry in entries if entry.is_dir())
 
     def make_folder(self, folder: str) -> None:
+        self._require_volume()
         with _errors(self.url):
             Path(self.url, folder).mkdir(mode=0o700, exist_ok=True)
             self._disk.sync_directory(self.url)

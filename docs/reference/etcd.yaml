@@ -76,7 +76,7 @@
 
 # Backup
 #backup-to: ''  # Back up continuously to a shared directory, or s3://BUCKET/PREFIX.
-#backup-mount-point: ''  # Mount point of the backup's volume; no new cluster begins until it is mounted.
+#backup-mount-point: ''  # Mount point of the backup's volume; no backup or cluster begins until it is mounted.
 #backup-retention: 168h0m0s  # How far back the backup can restore, such as 7d.
 #backup-interval: 500ms  # Time between uploads; a restore can lack the writes since the last upload.
 #backup-key-file: ''  # File with a random key that encrypts the backup.

@@ -84,12 +84,16 @@ def test_only_a_member_that_has_lost_its_data_waits_for_the_mount(machine, folde
 
     machine.unmount()
     with machine.member(*settings):
-        machine.wait_for(READY)
-        assert NOT_MOUNTED not in machine.log
+        wait_until(lambda: READY in machine.log, what=lambda: machine.log)
+        wait_until(lambda: "backup failed" in machine.log, what=lambda: machine.log)
+        assert NOT_MOUNTED in machine.log
+        assert not list(machine.point.iterdir())  # a backup there would be lost with the disk
+        archived = set(machine.share.rglob("*"))
+        machine.mount()
+        wait_until(lambda: set(machine.share.rglob("*")) - archived, what=lambda: machine.log)
 
+    machine.unmount()
     shutil.rmtree(machine.data)
-    shutil.rmtree(machine.point)  # with any timeline that the member has begun there
-    machine.point.mkdir()
     with machine.member(*settings):
         machine.wait_for(f"{NOT_MOUNTED} {machine.point}: mount that volume")
         machine.mount()

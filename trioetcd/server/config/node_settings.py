@@ -244,7 +244,7 @@ class NodeSettings:
         flag.text(
             "backup-mount-point",
             "",
-            "Mount point of the backup's volume; no new cluster begins until it is mounted.",
+            "Mount point of the backup's volume; no backup or cluster begins until it is mounted.",
         )
     )
     # In Python, give seconds.  With 0, nothing is ever deleted from the backup.

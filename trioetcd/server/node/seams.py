@@ -138,7 +138,11 @@ def _backup(settings: NodeSettings) -> tuple[Archive, Executor] | None:
     try:
         for directory in filter(None, (settings.data_dir, settings.wal_dir)):
             check_outside(str(settings.backup_to), directory)
-        archive = open_archive(str(settings.backup_to), settings.backup_key_file)
+        archive = open_archive(
+            str(settings.backup_to),
+            settings.backup_key_file,
+            mount_point=str(settings.backup_mount_point),
+        )
     except BackupError as error:
         raise StartError(f"cannot back up: {error}") from error
     return archive, AbandoningExecutor(BACKUP_THREADS)

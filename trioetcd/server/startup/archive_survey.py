@@ -1,16 +1,13 @@
 """Lists the destination of the backup, for as long as a member without data cannot decide.
 
-A timeline there shows that a cluster has existed, even if none of its machines is left.  A mount
-point without its volume looks like an empty destination, so its listing would show nothing.
+A timeline there shows that a cluster has existed, even if none of its machines is left.
 """
 
-from pathlib import Path
 from typing import TYPE_CHECKING, NamedTuple
 
 import trio
 
 from trioetcd.actors.kernel import Executor
-from trioetcd.wire.support.portability import os_mounts
 
 if TYPE_CHECKING:
     from trioetcd.actors.backup.archive import Archive
@@ -28,12 +25,11 @@ class ArchiveContents(NamedTuple):
 
 
 class ArchiveSurveyor:
-    """Keeps the latest `contents` while `run` runs.  An empty `mount_point` requires no mount."""
+    """Keeps the latest `contents` while `run` runs."""
 
-    def __init__(self, archive: Archive, executor: Executor, mount_point: str | Path) -> None:
+    def __init__(self, archive: Archive, executor: Executor) -> None:
         self._archive = archive
         self._executor = executor
-        self._mount_point = mount_point
         self.contents = ArchiveContents(archive.destination.url)
 
     async def run(self) -> None:
@@ -43,13 +39,13 @@ class ArchiveSurveyor:
             await trio.sleep(PAUSE_SECONDS)
 
     async def _list(self) -> ArchiveContents:
-        from trioetcd.actors.backup.destination import BackupError  # only for members with a backup
+        # Only members with a backup load this module.
+        from trioetcd.actors.backup.destination import BackupError, NotMounted
 
-        url, point = self._archive.destination.url, self._mount_point
+        url = self._archive.destination.url
         try:
-            # The mount is checked first, since it could arrive between a listing and a later check.
-            if point and not await self._executor.run(os_mounts.is_mounted, point):
-                return ArchiveContents(url, missing_mount=str(point))
             return ArchiveContents(url, await self._executor.run(self._archive.has_history))
+        except NotMounted as error:
+            return ArchiveContents(url, missing_mount=error.mount_point)
         except (BackupError, OSError) as error:
             return ArchiveContents(url, error=str(error))

@@ -72,7 +72,7 @@ class Planner:
         self._record = PeersWithDataRecord(situation)
         self._archive: ArchiveSurveyor | None = None
         if seams.backup and self._record.could_bootstrap:
-            self._archive = ArchiveSurveyor(*seams.backup, self._settings.backup_mount_point)
+            self._archive = ArchiveSurveyor(*seams.backup)
         self._logged_rule = ""
         self._warn_at = trio.current_time() + WARN_SECONDS
         self.join_request: JoinRequest | None = None  # if this member has had itself added
