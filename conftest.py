@@ -74,7 +74,12 @@ def pytest_configure() -> None:
 
 
 def _take_interrupts() -> None:
-    """A script's background job ignores Ctrl-C, and so would all that its tests start."""
+    """A script's background job ignores Ctrl-C, and so would all that its tests start.
+
+    The same holds for SIGHUP under `nohup`.  Unlike an ignored signal, a handler is not inherited.
+    """
+    if hasattr(signal, "SIGHUP") and signal.getsignal(signal.SIGHUP) is signal.SIG_IGN:
+        signal.signal(signal.SIGHUP, lambda *_: None)
     if signal.getsignal(signal.SIGINT) is signal.SIG_IGN:
         signal.signal(signal.SIGINT, signal.default_int_handler)
 
