@@ -52,6 +52,9 @@ STARS: dict[Any, str] = {
 FIRST = ("Client", "open_client", "Node", "open_node")  # on their pages
 OWN_PROCESS = ("trioetcd.aio", "trioetcd.blocking", "trioetcd.testing")  # their examples
 SIBLINGS = {"PriorityQueue": "Queue"}  # the second class shows the methods that both inherit
+SUBSETS = {
+    "Fenced": "Client"
+}  # the first class has some of the second's methods, and links to them
 ACCEPTED_TYPES = {  # of the fields that convert their values
     "_OptionalPath": "str | Path | None",
     "FileName": "str | Path",
@@ -228,6 +231,11 @@ class Shown:
                 yield from _set_by(one)
 
     def _members(self) -> Iterator[str]:
+        if whole := SUBSETS.get(self.name):
+            names = (name for name in dir(self.kind) if not name.startswith("_"))
+            links = (f"[`{name}`](#{whole.lower()}{name})" for name in names)
+            yield f"Its methods are {', '.join(links)}."
+            return
         sibling = SIBLINGS.get(self.name)
         if sibling:
             yield f"It also has all other methods of [`{sibling}`](#{sibling.lower()})."

@@ -43,6 +43,7 @@ from trioetcd.client.foreign_arguments import refuse_foreign_arguments
 from trioetcd.client.recipes import blocks
 from trioetcd.client.recipes.blocks import CACHE, SETTINGS
 from trioetcd.client.recipes.cache import Cache, open_cache
+from trioetcd.client.recipes.fence import Fenced, HasToken
 from trioetcd.client.recipes.line import LOCK, READER, Role, semaphore_role
 from trioetcd.client.recipes.lock import DEFAULT_TTL
 from trioetcd.client.recipes.settings import Settings, open_settings
@@ -163,6 +164,12 @@ class Opened(Proxy):
         return self._lock(
             lambda wait: self._target.leadership(name, value, ttl=ttl, wait=wait), wait
         )
+
+    def fenced_by(self, lock: HasToken) -> Fenced:
+        """The keys, with writes that need `lock`.  See `trioetcd.Client.fenced_by`."""
+        # This runs on the caller's thread, where a shared `Lock` can tell whose hold is meant.
+        fenced: Fenced = blocking(self._portal, self._target.fenced_by(lock))
+        return fenced
 
     def _lock(
         self,

@@ -14,6 +14,7 @@ from trioetcd.client.errors import InvalidSettings
 from trioetcd.client.lease import GrantedLease, TimeToLive
 from trioetcd.client.maintenance import Alarm, KeysHash, MemberStatus, Quota, SavedSnapshot
 from trioetcd.client.recipes.cache import Change
+from trioetcd.client.recipes.fence import HasToken
 from trioetcd.client.recipes.queue.protocol.dead_letters import DeadLetter
 from trioetcd.client.recipes.queue.status import QueueStatus
 from trioetcd.client.recipes.schedule.control import ScheduleStatus
@@ -278,6 +279,27 @@ class Client:
         """
     def count_prefix(self, prefix: Data) -> int:
         """Count the keys that begin with `prefix`."""
+    def create(
+        self,
+        key: Data,
+        value: Value,
+        *,
+        lease: AnyLease | None = None,
+        lease_id: int = 0,
+        ttl: float | timedelta | None = None,
+    ) -> bool:
+        """Write a key only if it does not exist, and return whether this call has written it.
+
+            if client.create("orders/17", "new"):
+                print("it is ours")
+
+        `lease` and `ttl` work as in `put`.  If you repeat the call after `MaybeApplied`, False can
+        mean that the first copy has written the key.
+
+        Raises:
+            NotApplied, MaybeApplied: no server responded; see `trioetcd.errors`.
+            LeaseNotFound: the lease has expired or was revoked.
+        """
     def delete(self, key: Data, *, previous: bool = False) -> Deleted:
         """Delete a key.  It is not an error if the key does not exist.
 
@@ -302,6 +324,8 @@ class Client:
         with client.double_barrier("benchmark", 1).inside():
             print("all are there")
         """
+    def fenced_by(self, lock: HasToken) -> Fenced:
+        """The keys, with writes that need `lock`.  See `trioetcd.Client.fenced_by`."""
     def get(self, key: Data, *, revision: int = 0, serializable: bool = False) -> KeyValue | None:
         """Read a key, now or at an earlier `revision`.  Return None if it does not exist.
 
@@ -346,6 +370,21 @@ class Client:
 
         Raises:
             LeaseExists: a lease with this `lease_id` already exists.
+        """
+    def increment(self, key: Data, by: int = 1) -> int:
+        """Add `by` to the integer in a key, and return the new number.
+
+            print("you are visitor", client.increment("visitors"))
+
+        A missing key counts as 0, and an existing key keeps its lease.  The value must consist of
+        ASCII digits, with an optional sign.  After a conflict with another writer, the call tries
+        again, as `stm` does.
+
+        Raises:
+            ValueError: the key's value is not an integer.  It is left as it is.
+            NotApplied: no server responded, and nothing was added.
+            MaybeApplied: it is not known whether `by` was added.  Another call may add it twice.
+            Conflict: all 1,000 attempts conflicted with other writers.
         """
     def keep_alive_once(self, lease_id: AnyLease) -> int:
         """Renew a lease once.  Return its TTL in seconds, or 0 if the lease does not exist."""
@@ -547,6 +586,18 @@ class Client:
         self, name: Data, *, ttl: float | timedelta = 60, wait: float | timedelta = ...
     ) -> Lock:
         """The shared side of a read-write lock.  See `trioetcd.Client.read_lock`."""
+    def replace(self, key: Data, value: Value, *, old: Value) -> bool:
+        """Write a key only if its value is `old`, and return whether this call has written it.
+
+            if not client.replace("orders/17", "paid", old="new"):
+                print("it has another value, or does not exist")
+
+        The key keeps its lease.  Values are compared as bytes.  If you repeat the call after
+        `MaybeApplied`, False can mean that the first copy has written the key.
+
+        Raises:
+            NotApplied, MaybeApplied: no server responded; see `trioetcd.errors`.
+        """
     def revoke_lease(self, lease_id: AnyLease) -> None:
         """Revoke a lease, which deletes its keys.  Raises LeaseNotFound if it does not exist."""
     def run_as_leader(
@@ -893,13 +944,235 @@ class DoubleBarrier:
             LeaseLost: this program's lease was lost.  The block was interrupted.
         """
 
+class Fenced:
+    """The keys of a client, with writes that need a lock.  `Client.fenced_by` returns it.
+
+    The methods are those of `Client`.  A call that may write raises `LeaseLost`, and changes
+    nothing, unless the server finds that the lock is still held.  Reads do not check the lock.
+    """
+    def count_prefix(self, prefix: Data) -> int:
+        """Count the keys that begin with `prefix`."""
+    def create(
+        self,
+        key: Data,
+        value: Value,
+        *,
+        lease: AnyLease | None = None,
+        lease_id: int = 0,
+        ttl: float | timedelta | None = None,
+    ) -> bool:
+        """Write a key only if it does not exist, and return whether this call has written it.
+
+            if client.create("orders/17", "new"):
+                print("it is ours")
+
+        `lease` and `ttl` work as in `put`.  If you repeat the call after `MaybeApplied`, False can
+        mean that the first copy has written the key.
+
+        Raises:
+            NotApplied, MaybeApplied: no server responded; see `trioetcd.errors`.
+            LeaseNotFound: the lease has expired or was revoked.
+        """
+    def delete(self, key: Data, *, previous: bool = False) -> Deleted:
+        """Delete a key.  It is not an error if the key does not exist.
+
+            if not (client.delete("color")).count:
+                print("there was none")
+
+        With `previous=True`, the result includes the key's last value.
+
+        Raises:
+            NotApplied, MaybeApplied: no server responded; see `trioetcd.errors`.
+        """
+    def delete_prefix(self, prefix: Data, *, previous: bool = False) -> Deleted:
+        """Delete all keys that begin with `prefix`, in one revision."""
+    def delete_range(self, start: Data, end: Data, *, previous: bool = False) -> Deleted:
+        """Delete the keys from `start` up to, but not including, `end`.
+
+        If `end` is empty, only the key `start` is deleted.
+        """
+    def get(self, key: Data, *, revision: int = 0, serializable: bool = False) -> KeyValue | None:
+        """Read a key, now or at an earlier `revision`.  Return None if it does not exist.
+
+            found = client.get("color")
+            if found is not None:
+                print(found.text, found.mod_revision)
+
+        Raises:
+            NoAnswer: no server responded.
+            Compacted: `revision` has been compacted.
+        """
+    def get_from(self, key: Data, *, limit: int = 0, revision: int = 0) -> Listing:
+        """Read this key and all keys that sort after it, in order."""
+    def get_prefix(
+        self,
+        prefix: Data,
+        *,
+        limit: int = 0,
+        revision: int = 0,
+        keys_only: bool = False,
+        serializable: bool = False,
+        order_by: Order = "key",
+        descending: bool = False,
+    ) -> Listing:
+        """Read all keys that begin with `prefix`, sorted by key unless `order_by` is given.
+
+            for kv in client.get_prefix("users/"):
+                print(kv.key, kv.text)
+
+        `limit` restricts the number of keys.  With `keys_only`, the values are empty, and etcd 3.7
+        also omits `lease_id`.  For a very large number of keys, use `pages`.  The errors are the
+        same as for `get`.
+        """
+    def increment(self, key: Data, by: int = 1) -> int:
+        """Add `by` to the integer in a key, and return the new number.
+
+            print("you are visitor", client.increment("visitors"))
+
+        A missing key counts as 0, and an existing key keeps its lease.  The value must consist of
+        ASCII digits, with an optional sign.  After a conflict with another writer, the call tries
+        again, as `stm` does.
+
+        Raises:
+            ValueError: the key's value is not an integer.  It is left as it is.
+            NotApplied: no server responded, and nothing was added.
+            MaybeApplied: it is not known whether `by` was added.  Another call may add it twice.
+            Conflict: all 1,000 attempts conflicted with other writers.
+        """
+    def pages(self, prefix: Data, *, page_keys: int = 1000, revision: int = 0) -> Pages:
+        """Iterate over all keys that begin with `prefix`, in pages of `page_keys` keys.
+
+            for page in client.pages("users/"): ...
+
+        All pages show the store at the same revision, which is the current one unless you give
+        `revision`.
+
+        Raises:
+            Compacted: the revision was compacted during the iteration.
+        """
+    def put(
+        self,
+        key: Data,
+        value: Value,
+        *,
+        lease: AnyLease | None = None,
+        lease_id: int = 0,
+        ttl: float | timedelta | None = None,
+        previous: bool = False,
+    ) -> Put:
+        """Write a key.  A number is stored as text.
+
+            client.put("sessions/7", "anna", ttl=30)
+            with client.lease(ttl=10) as lease:
+                client.put("workers/1", "busy", lease=lease)
+
+        With `previous=True`, the result includes the key's previous value.  With `lease`, the key
+        is deleted when that lease expires.
+
+        With `ttl`, the key expires after that many seconds, or slightly later.  The delay is at
+        most 5 % of the TTL, but that bound is never less than 1 s or more than 60 s.  The delay
+        exists because keys that expire at about the same time share a lease, so do not revoke or
+        renew that lease.
+
+        Raises:
+            NotApplied, MaybeApplied: no server responded; see `trioetcd.errors`.
+            LeaseNotFound: the lease has expired or was revoked.
+        """
+    def range(
+        self,
+        start: Data,
+        end: Data,
+        *,
+        limit: int = 0,
+        revision: int = 0,
+        keys_only: bool = False,
+        serializable: bool = False,
+        order_by: Order = "key",
+        descending: bool = False,
+        min_mod_revision: int = 0,
+        max_mod_revision: int = 0,
+        min_create_revision: int = 0,
+        max_create_revision: int = 0,
+    ) -> Listing:
+        """Read the keys from `start` up to, but not including, `end`.
+
+        If `end` is empty, only the key `start` is read.  The `min_` and `max_` arguments filter the
+        keys by revision, and 0 means no bound.  The result's `count` includes the keys that were
+        filtered out.
+        """
+    def replace(self, key: Data, value: Value, *, old: Value) -> bool:
+        """Write a key only if its value is `old`, and return whether this call has written it.
+
+            if not client.replace("orders/17", "paid", old="new"):
+                print("it has another value, or does not exist")
+
+        The key keeps its lease.  Values are compared as bytes.  If you repeat the call after
+        `MaybeApplied`, False can mean that the first copy has written the key.
+
+        Raises:
+            NotApplied, MaybeApplied: no server responded; see `trioetcd.errors`.
+        """
+    def stm[T](
+        self,
+        function: Callable[[STM], T],
+        *,
+        isolation: Isolation = "serializable-snapshot",
+        attempts: int = 1000,
+    ) -> T:
+        """Run a function's reads and writes as one transaction, and return the function's result.
+
+            def count(stm):
+                stm.put("visits", int(stm.text("visits", "0")) + 1)
+
+            client.stm(count)
+
+        STM stands for software transactional memory.  If another writer causes a conflict, the
+        function runs again, so it must not have any effects except through its `STM` argument.
+        `isolation` selects what counts as a conflict; see `Isolation`.
+
+        Raises:
+            Conflict: all `attempts` conflicted with other writers.
+            MaybeApplied: it is not known whether the writes were applied.
+        """
+    def text(
+        self, key: Data, default: str = "", *, revision: int = 0, serializable: bool = False
+    ) -> str:
+        """Return a key's value decoded as UTF-8, or `default` if the key does not exist.
+
+        size = int(client.text("config/size", "10"))
+        """
+    def txn(
+        self,
+        when: Sequence[AnyCondition] = (),
+        then: Sequence[Operation] = (),
+        otherwise: Sequence[Operation] = (),
+    ) -> Txn:
+        """Atomically run `then` if all conditions in `when` hold, and `otherwise` if they do not.
+
+            from trioetcd import op
+
+            done = client.txn(
+                when=[op.key("stock").value == 3],
+                then=[op.put("stock", 2)],
+                otherwise=[op.get("stock")],
+            )
+            if not done.succeeded:
+                print("there are", done.text("stock", "none"))
+
+        The functions in `trioetcd.op` create the conditions and operations.  All writes of a
+        transaction get the same revision.
+
+        Raises:
+            NotApplied, MaybeApplied: no server responded; see `trioetcd.errors`.
+        """
+
 class Hold:
     """A lock, a leadership or a slot of a semaphore that this program holds.
 
     `token` is a fencing token: a number that increases from holder to holder.  Send it with each
     write to the resource that the lock protects, so that the resource can reject a delayed write
     from an earlier holder.  Readers and the holders of a semaphore hold together, so among them a
-    lower token may still be valid.
+    lower token may still be valid.  For keys in the store, `Client.fenced_by` makes the check.
     """
 
     key: bytes

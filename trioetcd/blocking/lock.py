@@ -15,6 +15,7 @@ from typing import TYPE_CHECKING, NamedTuple
 from trioetcd.blocking.blocks import Block
 from trioetcd.client.bridge import limits
 from trioetcd.client.errors import NotAcquired
+from trioetcd.client.recipes.fence import Fence, fence_of
 from trioetcd.client.recipes.line import LOCK, READER, Role
 from trioetcd.client.values import Value
 from trioetcd.process.statements import Statement, calling_frame, tracked_exit
@@ -132,6 +133,17 @@ class Lock:
     def is_lost(self) -> bool:
         """Whether the lock is lost or about to be.  If so, stop the work that depends on it."""
         return self.hold.is_lost
+
+    @property
+    def _fence(self) -> Fence:
+        """A caller that has lost the lock must never get the fence of its successor."""
+        current = self._current()
+        if not current.is_callers and (self._is_shared or len(self._unreleased()) > 1):
+            raise NotHeld(
+                "this caller has not acquired the lock, which may have several holders: give "
+                "`fenced_by` the `lock.hold` of the caller that has"
+            )
+        return fence_of(current.hold)
 
     def wait_lost(self, timeout: float | timedelta = inf) -> bool:
         """Wait until `is_lost` is true, for at most `timeout` seconds, and return `is_lost`."""

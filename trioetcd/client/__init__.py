@@ -35,6 +35,7 @@ from trioetcd.client.kv import Pages
 from trioetcd.client.lease import GrantedLease, Lease, TimeToLive
 from trioetcd.client.opening import open_client
 from trioetcd.client.recipes.blocks import Startable
+from trioetcd.client.recipes.fence import Fenced
 from trioetcd.client.recipes.lock import Hold, Leaders
 from trioetcd.client.recipes.schedule.scheduled_job import ScheduledJob
 from trioetcd.client.recipes.stm import STM, Isolation
@@ -129,6 +130,7 @@ __all__ = [
     "DoubleBarrier",
     "EtcdError",
     "Event",
+    "Fenced",
     "GrantedLease",
     "Hold",
     "Isolation",

@@ -7,13 +7,16 @@ from trioetcd.client.background.work import BackgroundJobs
 from trioetcd.client.kv import KV
 from trioetcd.client.lease import Leases
 from trioetcd.client.transport.calls import Calls
-from trioetcd.client.transport.endpoints import Endpoints
+from trioetcd.client.transport.endpoints import WRITE, Endpoints
 from trioetcd.client.transport.nursery import IsolatingNursery
 from trioetcd.client.values import Data, range_of
 from trioetcd.client.watch import Watch, WatchRange, WatchResponses
+from trioetcd.wire.pb import etcdserverpb
 
 if TYPE_CHECKING:
     from trioetcd.wire.grpc.local.threads import ThreadConnection
+
+_COMPACT = "/etcdserverpb.KV/Compact"
 
 
 class BaseClient(KV, Leases, Calls):
@@ -26,6 +29,17 @@ class BaseClient(KV, Leases, Calls):
         self._jobs = BackgroundJobs(nursery, endpoints.lifetime)
         self._lasting = LastingBlocks(nursery, endpoints.lifetime)
         self._direct: ThreadConnection | None = None  # see bridge/direct_reads.py
+
+    async def compact(self, revision: int, *, physical: bool = False) -> None:
+        """Discard the history before `revision`, so that it can no longer be read or watched.
+
+        With `physical=True`, the call waits until the old revisions have been removed from the
+        database.
+        """
+        request = etcdserverpb.CompactionRequest(revision=revision, physical=physical)
+        await self._endpoints.call(
+            _COMPACT, request.SerializeToString(), etcdserverpb.CompactionResponse, WRITE
+        )
 
     def watch(
         self,

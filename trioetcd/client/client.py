@@ -1,6 +1,6 @@
 """The client class, with the methods that start the recipes."""
 
-from collections.abc import Awaitable, Callable
+from collections.abc import Callable
 from contextlib import AbstractAsyncContextManager
 from datetime import timedelta, tzinfo
 from functools import cached_property, partial
@@ -14,13 +14,14 @@ from trioetcd.client.lease import lease_seconds
 from trioetcd.client.proxy_decorators import Arguments, takes
 from trioetcd.client.recipes.blocks import CACHE, PRESENCE, SETTINGS, Startable
 from trioetcd.client.recipes.cache import Cache, open_cache
+from trioetcd.client.recipes.fence import Fenced, HasToken, fence_of
 from trioetcd.client.recipes.first_contact import wait_seconds
 from trioetcd.client.recipes.leader_job import start_leader_job
 from trioetcd.client.recipes.line import READER, WRITER, semaphore_role
 from trioetcd.client.recipes.lock import DEFAULT_TTL, Hold, Leaders, Locks, Terms
 from trioetcd.client.recipes.schedule.scheduled_job import ScheduledJob, start_scheduled_job
 from trioetcd.client.recipes.settings import Settings, open_settings
-from trioetcd.client.recipes.stm import MAX_ATTEMPTS, STM, Isolation, RetryOrder, run_stm
+from trioetcd.client.recipes.stm import TransactionalKV
 from trioetcd.client.transport.endpoints import Endpoints
 from trioetcd.client.transport.nursery import IsolatingNursery
 from trioetcd.client.values import Data, KeyValue, Value, to_bytes, to_seconds, value_bytes
@@ -39,7 +40,7 @@ if TYPE_CHECKING:  # loaded on first use
 PRESENCE_TTL = 10  # seconds
 
 
-class Client(BaseClient):
+class Client(BaseClient, TransactionalKV):
     """A client of one cluster, as returned by `open_client`.
 
     In Trio and asyncio, any number of tasks may share a client.  In blocking code, any number of
@@ -57,7 +58,6 @@ class Client(BaseClient):
     def __init__(self, endpoints: Endpoints, nursery: IsolatingNursery) -> None:
         super().__init__(endpoints, nursery)
         self._locks = Locks(endpoints, self, self, nursery)
-        self._retry_order = RetryOrder()
         self._queue_memories: QueueMemories = {}
 
     @cached_property
@@ -214,6 +214,25 @@ class Client(BaseClient):
         `lock`.
         """
         return self._locks.hold(name, value, to_seconds(ttl), wait)
+
+    def fenced_by(self, lock: HasToken) -> Fenced:
+        """Return this client's keys, with writes that are applied only while `lock` is held.
+
+            async with client.lock("locks/report") as lock:
+                await client.fenced_by(lock).put("report", "all is well")
+
+        `lock` is a held lock, leadership, slot of a semaphore or partition, from any client of the
+        same cluster and any namespace.  The server checks it in the same request as the write, so
+        `is_lost` does not matter, and a write during a job's `grace` succeeds.  This client's user
+        must be allowed to read the lock's key.
+
+        The result belongs to this one acquisition.  If you acquire the lock again, call `fenced_by`
+        again.
+
+        Raises:
+            TypeError: `lock` is none of these.
+        """
+        return Fenced(self, fence_of(lock))
 
     def terms(
         self,
@@ -622,33 +641,6 @@ class Client(BaseClient):
         """
         opened = partial(open_settings, self, prefix, kind, wait=wait, fallback=fallback)
         return Startable(f"the copy of {prefix!r}", SETTINGS, opened, self._lasting)
-
-    @takes(Arguments.CALLBACK)
-    async def stm[T](
-        self,
-        function: Callable[[STM], Awaitable[T]],
-        *,
-        isolation: Isolation = "serializable-snapshot",
-        attempts: int = MAX_ATTEMPTS,
-    ) -> T:
-        """Run a function's reads and writes as one transaction, and return the function's result.
-
-            async def count(stm):
-                stm.put("visits", int(await stm.text("visits", "0")) + 1)
-
-            await client.stm(count)
-
-        STM stands for software transactional memory.  If another writer causes a conflict, the
-        function runs again, so it must not have any effects except through its `STM` argument.
-        `isolation` selects what counts as a conflict; see `Isolation`.
-
-        Raises:
-            Conflict: all `attempts` conflicted with other writers.
-            MaybeApplied: it is not known whether the writes were applied.
-        """
-        return await run_stm(
-            self, function, isolation, attempts, self._endpoints.rng, self._retry_order
-        )
 
 
 def timeout_seconds(timeout: float | timedelta | None) -> float:

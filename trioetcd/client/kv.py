@@ -4,15 +4,17 @@ from collections import deque
 from collections.abc import Mapping, Sequence
 from datetime import timedelta
 from functools import partial
-from typing import Self
+from typing import Protocol, Self
 
 import trio
+from google.protobuf.message import Message
 
+from trioetcd.client import txn
 from trioetcd.client.lease import LeasePool
 from trioetcd.client.proxy_decorators import Arguments, takes
 from trioetcd.client.transport.calls import Streaming
 from trioetcd.client.transport.credentials import NEEDS_TOKEN
-from trioetcd.client.transport.endpoints import LOCAL, READ, WRITE, Endpoints
+from trioetcd.client.transport.endpoints import LOCAL, READ, WRITE, CallKind, Endpoints, Kind
 from trioetcd.client.transport.namespace import with_prefix
 from trioetcd.client.txn import (
     AnyCondition,
@@ -44,7 +46,7 @@ from trioetcd.client.values import (
     to_bytes,
     value_bytes,
 )
-from trioetcd.wire.errors import EtcdError, Status
+from trioetcd.wire.errors import EtcdError, LeaseNotFound, NoAnswer, Status
 from trioetcd.wire.grpc.client.calls import ClientStreamingCall
 from trioetcd.wire.grpc.client.failures import classify
 from trioetcd.wire.pb import etcdserverpb
@@ -54,9 +56,16 @@ PAGE_KEYS = 1000
 FIRST_SCAN_KEYS, SCAN_NAMES = 8, 2000  # in the first page of a scan, and in pages without values
 SCAN_BYTES = 4 << 20  # of a scan's page, if its keys are as large as the largest of the page before
 ONE_BYTE = 127  # the largest length that protobuf writes in one byte
-_RANGE, _PUT = "/etcdserverpb.KV/Range", "/etcdserverpb.KV/Put"
-_DELETE, _TXN = "/etcdserverpb.KV/DeleteRange", "/etcdserverpb.KV/Txn"
-_COMPACT, _RANGE_STREAM = "/etcdserverpb.KV/Compact", "/etcdserverpb.KV/RangeStream"
+_RANGE, _RANGE_STREAM = "/etcdserverpb.KV/Range", "/etcdserverpb.KV/RangeStream"
+PUT, DELETE, TXN = "/etcdserverpb.KV/Put", "/etcdserverpb.KV/DeleteRange", "/etcdserverpb.KV/Txn"
+
+
+class Writer(Protocol):
+    """Sends the puts, deletions and transactions of `KV`: its `Endpoints`, or a fence."""
+
+    async def call[A: Message](
+        self, path: str, request: bytes, kind: Kind[A], call_kind: CallKind
+    ) -> A: ...
 
 
 class KV:
@@ -68,6 +77,7 @@ class KV:
 
     def __init__(self, endpoints: Endpoints) -> None:
         self._endpoints = endpoints
+        self._writer: Writer = endpoints
         self._lease_pool = LeasePool()
 
     async def get(
@@ -251,7 +261,7 @@ class KV:
             ).SerializeToString()
         else:  # PutRequest.key (1) and .value (2), encoded by hand in a quarter of the time
             message = b"\x0a%c%b\x12%c%b" % (len(key), key, len(value), value)
-        answer = await self._endpoints.call(_PUT, message, PutResponse, WRITE)
+        answer = await self._writer.call(PUT, message, PutResponse, WRITE)
         if previous:
             return put_of(answer)
         return tuple.__new__(Put, (answer.header.revision, None))  # in half the time of `Put(...)`
@@ -262,6 +272,61 @@ class KV:
             [ttl],
             lambda leases: self.put(key, value, lease_id=leases[ttl], previous=previous),
         )
+
+    async def create(
+        self,
+        key: Data,
+        value: Value,
+        *,
+        lease: AnyLease | None = None,
+        lease_id: int = 0,
+        ttl: float | timedelta | None = None,
+    ) -> bool:
+        """Write a key only if it does not exist, and return whether this call has written it.
+
+            if await client.create("orders/17", "new"):
+                print("it is ours")
+
+        `lease` and `ttl` work as in `put`.  If you repeat the call after `MaybeApplied`, False can
+        mean that the first copy has written the key.
+
+        Raises:
+            NotApplied, MaybeApplied: no server responded; see `trioetcd.errors`.
+            LeaseNotFound: the lease has expired or was revoked.
+        """
+        put = txn.put(key, value, lease=lease, lease_id=lease_id, ttl=ttl)
+        decision = decision_of([txn.key(key).is_absent], [put], [])
+
+        async def send(leases: Mapping[float, int]) -> bool:
+            try:
+                has_written = (await self._txn(decision, leases)).succeeded
+            except EtcdError as error:
+                # Without an answer, the key may have the lease, and a revoke would delete it.
+                if not isinstance(error, NoAnswer | LeaseNotFound):
+                    await self._lease_pool.give_back(self._endpoints, leases.values())
+                raise
+            if not has_written:
+                await self._lease_pool.give_back(self._endpoints, leases.values())
+            return has_written
+
+        if ttl is None:
+            return await send({})
+        return await self._lease_pool.write(self._endpoints, decision.ttls, send)
+
+    async def replace(self, key: Data, value: Value, *, old: Value) -> bool:
+        """Write a key only if its value is `old`, and return whether this call has written it.
+
+            if not await client.replace("orders/17", "paid", old="new"):
+                print("it has another value, or does not exist")
+
+        The key keeps its lease.  Values are compared as bytes.  If you repeat the call after
+        `MaybeApplied`, False can mean that the first copy has written the key.
+
+        Raises:
+            NotApplied, MaybeApplied: no server responded; see `trioetcd.errors`.
+        """
+        done = await self.txn([txn.key(key).value == old], [txn.put_keeping_lease(key, value)])
+        return done.succeeded
 
     async def delete(self, key: Data, *, previous: bool = False) -> Deleted:
         """Delete a key.  It is not an error if the key does not exist.
@@ -288,8 +353,8 @@ class KV:
         request = etcdserverpb.DeleteRangeRequest(
             key=to_bytes(start), range_end=to_bytes(end), prev_kv=previous
         )
-        answer = await self._endpoints.call(
-            _DELETE, request.SerializeToString(), etcdserverpb.DeleteRangeResponse, WRITE
+        answer = await self._writer.call(
+            DELETE, request.SerializeToString(), etcdserverpb.DeleteRangeResponse, WRITE
         )
         return deleted_of(answer)
 
@@ -327,21 +392,10 @@ class KV:
     async def _txn(self, decision: Decision, leases: Mapping[float, int]) -> Txn:
         request = decision.request(leases)
         call_kind = WRITE if writes(request) else LOCAL if is_serializable(request) else READ
-        answer = await self._endpoints.call(
-            _TXN, request.SerializeToString(), etcdserverpb.TxnResponse, call_kind
+        answer = await self._writer.call(
+            TXN, request.SerializeToString(), etcdserverpb.TxnResponse, call_kind
         )
         return decision.result(answer, answer.header.revision)
-
-    async def compact(self, revision: int, *, physical: bool = False) -> None:
-        """Discard the history before `revision`, so that it can no longer be read or watched.
-
-        With `physical=True`, the call waits until the old revisions have been removed from the
-        database.
-        """
-        request = etcdserverpb.CompactionRequest(revision=revision, physical=physical)
-        await self._endpoints.call(
-            _COMPACT, request.SerializeToString(), etcdserverpb.CompactionResponse, WRITE
-        )
 
 
 class Pages(Streaming):

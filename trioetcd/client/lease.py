@@ -558,7 +558,7 @@ class Leases:
 @dataclass(eq=False)
 class _SharedLease:
     expires_at: float  # Trio time; the lease does not expire earlier
-    puts: int = 0
+    puts: int = 0  # the writes that have got it, and have not given it back
     id: int = 0  # 0 until it is granted
     error: EtcdError | None = None  # of the grant
     settled: trio.Event = field(default_factory=trio.Event)  # granted, failed or cancelled
@@ -630,6 +630,20 @@ class LeasePool:
             lease.settled.set()
             if not lease.id and lease in self._leases:
                 self._leases.remove(lease)
+
+    async def give_back(self, endpoints: Endpoints, lease_ids: Collection[int]) -> None:
+        """Take back the leases of a write that has certainly not used them.
+
+        A lease is revoked if no other write has got it, since it would stay empty for its whole
+        TTL.  If that fails, the lease expires.
+        """
+        for lease in [one for one in self._leases if one.id in lease_ids]:
+            lease.puts -= 1
+            if not lease.puts and lease in self._leases:
+                self._leases.remove(lease)
+                request = etcdserverpb.LeaseRevokeRequest(ID=lease.id).SerializeToString()
+                with trio.move_on_after(REVOKE_SECONDS), suppress(EtcdError):
+                    await endpoints.call(_REVOKE, request, etcdserverpb.LeaseRevokeResponse, WRITE)
 
     def discard(self, lease_id: int) -> None:
         """Stop using a lease that the server does not know, and the others, which may be gone."""

@@ -409,6 +409,14 @@ def txn(
 # -- Requests
 
 
+def put_keeping_lease(name: Data, value: Value) -> Operation:
+    """A put that leaves the key's lease as it is.  The server refuses it for a missing key."""
+    request = etcdserverpb.PutRequest(
+        key=to_bytes(name), value=value_bytes(value), ignore_lease=True
+    )
+    return etcdserverpb.RequestOp(request_put=request)
+
+
 def set_order(request: etcdserverpb.RangeRequest, order_by: Order, descending: bool) -> None:
     """Make the server sort the result.  Raises ValueError."""
     if order_by not in ORDERS:

@@ -13,6 +13,7 @@ from types import FunctionType
 from typing import TYPE_CHECKING, Any
 
 from trioetcd.client.background.work import BackgroundJob
+from trioetcd.client.kv import KV
 from trioetcd.client.transport.calls import Calls
 
 if TYPE_CHECKING:
@@ -87,7 +88,7 @@ def target_of(value: Any) -> Any:
 
 def has_waiting_methods(kind: type) -> bool:
     """Whether objects of this class are parts of a client, which need proxies."""
-    return issubclass(kind, Calls | BackgroundJob) or (
+    return issubclass(kind, KV | Calls | BackgroundJob) or (
         str(kind.__module__).startswith("trioetcd.client.")  # messages have None
         and any(inspect.iscoroutinefunction(method) for method in vars(kind).values())
     )

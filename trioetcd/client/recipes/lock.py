@@ -35,6 +35,7 @@ from trioetcd.client.lease import Lease, Leases
 from trioetcd.client.proxy_decorators import held_by_lease
 from trioetcd.client.recipes.blocks import BlockSequence, RequiredBlock
 from trioetcd.client.recipes.contender import Contender
+from trioetcd.client.recipes.fence import Fence
 from trioetcd.client.recipes.first_contact import wait_for_cluster
 from trioetcd.client.recipes.leased_keys import KEY_IS_GONE, until_deleted
 from trioetcd.client.recipes.line import LOCK, Role, role_in_line
@@ -62,7 +63,7 @@ class Hold:
     `token` is a fencing token: a number that increases from holder to holder.  Send it with each
     write to the resource that the lock protects, so that the resource can reject a delayed write
     from an earlier holder.  Readers and the holders of a semaphore hold together, so among them a
-    lower token may still be valid.
+    lower token may still be valid.  For keys in the store, `Client.fenced_by` makes the check.
     """
 
     key: bytes  # The key below `NAME/`, which exists for as long as the lock is held.
@@ -78,6 +79,10 @@ class Hold:
         For the function of `run_as_leader`, it is also true once the job has been asked to stop.
         """
         return self.lease.is_lost or (self._work is not None and self._work.is_stopping)
+
+    @property
+    def _fence(self) -> Fence:
+        return Fence(self._kv._endpoints.prefix, self.key, self.token, self.lease.id)
 
     async def wait_lost(self, timeout: float | timedelta = inf) -> bool:  # noqa: ASYNC109
         """Wait until `is_lost` is true, for at most `timeout` seconds, and return `is_lost`.

@@ -16,17 +16,20 @@ Source: etcd client/v3/concurrency/stm.go.
 
 import inspect
 import random
+import re
 from collections.abc import AsyncIterator, Awaitable, Callable
 from contextlib import AsyncExitStack, asynccontextmanager
 from datetime import timedelta
+from functools import cached_property
 from typing import Literal, get_args
 from weakref import WeakValueDictionary
 
 import trio
 
-from trioetcd.client.base import BaseClient
-from trioetcd.client.errors import Conflict
-from trioetcd.client.txn import Condition, Operation, delete, get, key, put
+from trioetcd.client.errors import Conflict, NotApplied, shown
+from trioetcd.client.kv import KV
+from trioetcd.client.proxy_decorators import Arguments, takes
+from trioetcd.client.txn import Condition, Operation, delete, get, key, put, put_keeping_lease
 from trioetcd.client.values import (
     AnyLease,
     Data,
@@ -36,7 +39,7 @@ from trioetcd.client.values import (
     to_bytes,
     value_bytes,
 )
-from trioetcd.wire.errors import Compacted
+from trioetcd.wire.errors import Compacted, NoAnswer
 
 Isolation = Literal["serializable-snapshot", "serializable", "repeatable-reads", "read-committed"]
 """The isolation level of `Client.stm` decides when its function has to run again.
@@ -52,6 +55,7 @@ read-committed         Nothing is checked, so the function never runs again.
 MAX_ATTEMPTS = 1000
 FIRST_PAUSE, MAX_PAUSE = 0.001, 0.2  # seconds at most, before the next attempt
 LOCK_WAIT_SECONDS = 10.0  # to wait for earlier tasks, before trying anyway
+_INTEGER = re.compile(rb"[+-]?[0-9]+")  # `int` alone would also accept spaces and underscores
 
 
 class STM:
@@ -61,9 +65,7 @@ class STM:
     together when the function returns.
     """
 
-    def __init__(
-        self, client: BaseClient, isolation: Isolation, known: dict[bytes, Listing]
-    ) -> None:
+    def __init__(self, client: KV, isolation: Isolation, known: dict[bytes, Listing]) -> None:
         self._client = client
         self._isolation = isolation
         self._is_snapshot = isolation in ("serializable-snapshot", "serializable")
@@ -221,6 +223,73 @@ class RetryOrder:
                 lock.release()
 
 
+class TransactionalKV(KV):
+    """`KV` with the calls that read, write, and try again after a conflict."""
+
+    @cached_property
+    def _retry_order(self) -> RetryOrder:
+        return RetryOrder()
+
+    @takes(Arguments.CALLBACK)
+    async def stm[T](
+        self,
+        function: Callable[[STM], Awaitable[T]],
+        *,
+        isolation: Isolation = "serializable-snapshot",
+        attempts: int = MAX_ATTEMPTS,
+    ) -> T:
+        """Run a function's reads and writes as one transaction, and return the function's result.
+
+            async def count(stm):
+                stm.put("visits", int(await stm.text("visits", "0")) + 1)
+
+            await client.stm(count)
+
+        STM stands for software transactional memory.  If another writer causes a conflict, the
+        function runs again, so it must not have any effects except through its `STM` argument.
+        `isolation` selects what counts as a conflict; see `Isolation`.
+
+        Raises:
+            Conflict: all `attempts` conflicted with other writers.
+            MaybeApplied: it is not known whether the writes were applied.
+        """
+        return await run_stm(
+            self, function, isolation, attempts, self._endpoints.rng, self._retry_order
+        )
+
+    async def increment(self, key: Data, by: int = 1) -> int:
+        """Add `by` to the integer in a key, and return the new number.
+
+            print("you are visitor", await client.increment("visitors"))
+
+        A missing key counts as 0, and an existing key keeps its lease.  The value must consist of
+        ASCII digits, with an optional sign.  After a conflict with another writer, the call tries
+        again, as `stm` does.
+
+        Raises:
+            ValueError: the key's value is not an integer.  It is left as it is.
+            NotApplied: no server responded, and nothing was added.
+            MaybeApplied: it is not known whether `by` was added.  Another call may add it twice.
+            Conflict: all 1,000 attempts conflicted with other writers.
+        """
+        if isinstance(by, bool) or not isinstance(by, int):
+            raise TypeError(f"`by` must be an integer, not {by!r}")
+        name = to_bytes(key)
+
+        async def add(stm: STM) -> int:
+            try:
+                value = await stm.get(name)
+            except NoAnswer as error:  # of the read; no write is on its way
+                raise NotApplied(error.status, str(error)) from error
+            if value is not None and not _INTEGER.fullmatch(value):
+                raise ValueError(f"the value of {shown(name)!r} is not an integer")
+            number = int(value or 0) + by
+            stm.add(put(name, number) if value is None else put_keeping_lease(name, number))
+            return number
+
+        return await self.stm(add)
+
+
 def call_async[T](function: Callable[..., Awaitable[T]], *arguments: object) -> Awaitable[T]:
     """Call the function of an STM.  Raises TypeError if it is not async."""
     result = function(*arguments)
@@ -230,7 +299,7 @@ def call_async[T](function: Callable[..., Awaitable[T]], *arguments: object) -> 
 
 
 async def run_stm[T](
-    client: BaseClient,
+    client: KV,
     function: Callable[[STM], Awaitable[T]],
     isolation: Isolation,
     attempts: int,
@@ -267,6 +336,8 @@ async def run_stm[T](
             if attempt:
                 longest = min(FIRST_PAUSE * 2 ** min(attempt, 30), MAX_PAUSE)
                 await trio.sleep(rng.uniform(0, longest))
+                if len(known) == 1:  # a busy key has changed again, and is cheap to read
+                    known = {}
             elif await stack.enter_async_context(retry_order.at(stm._conflicting_key(changed))):
                 known = {}  # outdated after the wait
     raise Conflict(attempts)
