@@ -9,7 +9,7 @@ import grpc
 import pytest
 
 from tests.architecture.source import ROOT
-from tests.docs.blocks import file_in
+from tests.docs.blocks import chapters, file_in
 from tests.interop.processes import running
 from trioetcd import open_node
 from trioetcd.testing import serve
@@ -62,3 +62,17 @@ def test_a_watch_takes_less_than_2_kb(end, tmp_path):
             response = pb.WatchResponse.FromString(next(responses))
             assert (response.created, response.canceled) == (True, False)
         assert memory_of(server.pid) - before < 2000 * WATCHES
+
+
+@pytest.mark.realtime
+def test_the_readiness_check_follows_an_outage(tmp_path: Path):
+    page = ROOT / "docs/library/workers.md"
+    [code] = [one.code for chapter in chapters(page) for one in chapter if "/ready" in one.code]
+    program = {"__name__": "service"}
+    with running("trioetcd", tmp_path) as server:
+        exec(code.replace("http://127.0.0.1:2379", server.client_url), program)
+        with program["client"] as client:
+            client.get("k")
+            assert program["ready"]().status_code == 200
+            server.kill()
+            assert program["ready"]().status_code == 503
