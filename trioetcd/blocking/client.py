@@ -17,6 +17,7 @@ import inspect
 import os
 from collections.abc import Callable, Sequence
 from copy import copy
+from dataclasses import replace
 from datetime import timedelta
 from functools import partial, wraps
 from math import inf
@@ -47,6 +48,8 @@ from trioetcd.client.recipes.fence import Fenced, HasToken
 from trioetcd.client.recipes.line import LOCK, READER, Role, semaphore_role
 from trioetcd.client.recipes.lock import DEFAULT_TTL
 from trioetcd.client.recipes.settings import Settings, open_settings
+from trioetcd.client.seams import ClientSeams
+from trioetcd.client.transport.known_cluster import KnownCluster
 from trioetcd.client.transport.urls import User, addresses_and_user
 from trioetcd.client.values import Data, Value, to_bytes
 from trioetcd.client.watch import Batch
@@ -309,6 +312,9 @@ def open_client(*urls: str | Sequence[str], allow_plain: bool = False, **options
     has_tls = options.get("tls") is not None
     addresses, _ = addresses_and_user(urls, user, has_tls=has_tls, allow_plain=allow_plain)
     check_proxy(with_proxy(RealNetwork(), os.environ), addresses)
+    if options.get("sync_endpoints"):  # a forked child needs the URLs that its parent has learned
+        seams = options.get("_seams") or ClientSeams()
+        options["_seams"] = replace(seams, known_cluster=KnownCluster(addresses))
     opened = partial(opening.open_client, *urls, allow_plain=allow_plain, **options)
     trio_client.timeout_seconds(options.get("timeout"))
     opening.endpoints_factory(options.get("tracing", False))

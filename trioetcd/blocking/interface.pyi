@@ -1898,6 +1898,7 @@ def open_client(
     timeout: float | timedelta | None = None,
     retry: Retry | None = None,
     tracing: bool | Tracing = False,
+    sync_endpoints: bool = False,
 ) -> Client:
     """Return a blocking client of the cluster at these URLs.
 

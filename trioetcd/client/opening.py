@@ -12,6 +12,7 @@ from contextlib import AbstractAsyncContextManager, asynccontextmanager
 from dataclasses import replace
 from datetime import timedelta
 from functools import partial
+from typing import Any
 from urllib.parse import quote
 
 import trio
@@ -21,7 +22,9 @@ from trioetcd.client.foreign_arguments import refusing_foreign_arguments
 from trioetcd.client.seams import ClientSeams
 from trioetcd.client.transport.channels import ServerChannel
 from trioetcd.client.transport.credentials import Credentials, GivenToken
+from trioetcd.client.transport.endpoint_sync import EndpointSync
 from trioetcd.client.transport.endpoints import Endpoints, Retry
+from trioetcd.client.transport.known_cluster import KnownCluster
 from trioetcd.client.transport.nursery import IsolatingNursery, logging_failures
 from trioetcd.client.transport.tracing import Tracing
 from trioetcd.client.transport.urls import User, addresses_and_user
@@ -30,7 +33,7 @@ from trioetcd.process.trio_internals import keep_clock_running
 from trioetcd.wire.grpc.client.channel import Backoff, Channel, ChannelOptions
 from trioetcd.wire.grpc.client.keepalive import ClientKeepAlive
 from trioetcd.wire.http1.proxy import check_proxy, with_proxy
-from trioetcd.wire.net.network import RealNetwork
+from trioetcd.wire.net.network import Address, RealNetwork
 from trioetcd.wire.support.fork_guard import delaying_forks_while_busy
 from trioetcd.wire.support.log import NullLog
 from trioetcd.wire.support.tasks import is_in_trio, outer_nursery
@@ -61,6 +64,7 @@ async def open_client(
     timeout: float | timedelta | None = None,  # noqa: ASYNC109 - for each later call
     retry: Retry | None = None,
     tracing: bool | Tracing = False,
+    sync_endpoints: bool = False,
     _seams: ClientSeams | None = None,
 ) -> AsyncIterator[Client]:
     """Open a client of the cluster at these URLs for the duration of the `async with` block.
@@ -84,6 +88,11 @@ async def open_client(
 
     With `tracing=True`, calls, waits for locks and runs of jobs make OpenTelemetry spans.  Give a
     `Tracing` instead to choose the tracer provider, or to let the spans show keys.
+
+    With `sync_endpoints=True`, the client also uses the client URLs in the cluster's member list,
+    which it reads every five seconds.  It always keeps the given URLs, and checks that a server
+    belongs to the same cluster before it sends a password, a token or a call there.  Leave it off
+    if the client must go through a proxy or a load balancer, which the members' URLs would bypass.
 
     An exception in the block propagates unchanged, without being wrapped in an ExceptionGroup.
 
@@ -110,13 +119,18 @@ async def open_client(
         options = with_process(options)
     network = seams.network or with_proxy(RealNetwork(), os.environ)
     check_proxy(network, addresses)
-    channels = [
-        Channel(network, a, rng, secure if a.secure else None, options, logging_failures)
-        for a in addresses
-    ]
+
+    def arguments(address: Address) -> tuple[Any, ...]:
+        return network, address, rng, secure if address.secure else None, options, logging_failures
+
+    known = seams.known_cluster or KnownCluster(addresses)
+    sync = EndpointSync(known, arguments) if sync_endpoints else None
+    channels = [sync.channel(one) if sync else Channel(*arguments(one)) for one in addresses]
     identity = GivenToken(token) if token else credentials
     endpoints = new_endpoints(channels, rng, retry or Retry(), identity, timeout_seconds(timeout))
     async with _open_client_of(endpoints) as client:
+        if sync:
+            sync.start(endpoints)
         yield client
 
 

@@ -6,6 +6,7 @@ from typing import TYPE_CHECKING
 if TYPE_CHECKING:
     from random import Random
 
+    from trioetcd.client.transport.known_cluster import KnownCluster
     from trioetcd.wire.grpc.client.channel import ChannelOptions
     from trioetcd.wire.net.network import Network
 
@@ -17,3 +18,4 @@ class ClientSeams:
     network: Network | None = None
     options: ChannelOptions | None = None
     rng: Random | None = None
+    known_cluster: KnownCluster | None = None  # for `sync_endpoints`; it outlives the client

@@ -10,13 +10,14 @@ from contextlib import suppress
 import trio
 
 from trioetcd.client.transport.endpoints import decoded
+from trioetcd.client.transport.known_cluster import voter_addresses
 from trioetcd.client.values import prefix_end
 from trioetcd.grpc_proxy import renewals
 from trioetcd.grpc_proxy.metadata import forwarded
 from trioetcd.grpc_proxy.upstream import Upstream, send
-from trioetcd.wire.errors import BadURL, EtcdError, PermissionDenied, UserEmpty
+from trioetcd.wire.errors import EtcdError, PermissionDenied, UserEmpty
 from trioetcd.wire.grpc.server.service import UnaryCall
-from trioetcd.wire.net.network import Address, parse_url
+from trioetcd.wire.net.network import Address
 from trioetcd.wire.pb import etcdserverpb as pb
 from trioetcd.wire.support.log import Log
 
@@ -36,19 +37,11 @@ async def synchronize_endpoints(upstream: Upstream, interval: float, log: Log) -
         except EtcdError as error:
             log.warning("failed to synchronize endpoints", error=str(error))
             continue
-        if found := [one for one in _voters(response) if one.secure or not needs_tls]:
+        if found := [one for one in voter_addresses(response) if one.secure or not needs_tls]:
             upstream.set_endpoints(found)
             if found != known:
                 known = found
                 log.info("synchronized endpoints", endpoints=list(map(str, found)))
-
-
-def _voters(response: pb.MemberListResponse) -> list[Address]:
-    addresses = []
-    for url in (url for one in response.members if not one.isLearner for url in one.clientURLs):
-        with suppress(BadURL):
-            addresses.append(parse_url(url))
-    return addresses
 
 
 class Advertisement:

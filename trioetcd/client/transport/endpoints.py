@@ -120,8 +120,6 @@ class Endpoints:
         self.prefix = b""  # of the namespace
         self.lifetime = Lifetime()
         self.closed = trio.Event()  # set by `close`
-        # The attempts in one round of "no leader" refusals.  A sole endpoint gets no such rounds.
-        self._no_leader_round = len(channels) if len(channels) > 1 else 0
         self.retry = retry
         self.rng = rng
         self.streams_ranges = True  # until a server reports that it lacks RangeStream
@@ -135,6 +133,18 @@ class Endpoints:
     def channels(self) -> list[ServerChannel]:
         return [one.channel for one in self.endpoints]
 
+    def add(self, channel: ServerChannel) -> None:
+        """Use a further server.  The lists change in place, because the views share them."""
+        endpoint = self.endpoint_class(channel, self)
+        self.endpoints.append(endpoint)
+        self._rotation.append(endpoint)
+
+    def remove(self, channel: ServerChannel) -> None:
+        """Give a server no more calls.  The caller closes its channel."""
+        endpoint = self.endpoints.pop(self.channels.index(channel))
+        self._rotation.remove(endpoint)
+        self._avoided.discard(endpoint)
+
     def only(self, url: str) -> Endpoints:
         """Endpoints with only one of these servers.
 
@@ -146,7 +156,7 @@ class Endpoints:
         if not found:
             raise ValueError(f"not an endpoint of this client: {without_password(url)}")
         only = copy(self)
-        only.endpoints, only.prefix, only._no_leader_round = found[:1], b"", 0
+        only.endpoints, only.prefix = found[:1], b""
         return only
 
     def close(self) -> None:
@@ -180,6 +190,10 @@ class Endpoints:
             raise error
 
     # -- The choice of an endpoint
+
+    async def choose(self) -> Server:
+        """The endpoint whose turn it is.  Raises EtcdError if none can be reached."""
+        return self._ready_endpoint() or await self._first_reached()
 
     def _ready_endpoint(self) -> Server | None:
         """The next endpoint that serves and is connected; the only endpoint is always chosen."""
@@ -232,7 +246,8 @@ class Endpoints:
                 for endpoint in candidates:
                     nursery.start_soon(reach, endpoint)
             if reached:
-                self._rotation.rotate(-self._rotation.index(reached[0]))
+                if reached[0] in self._rotation:  # it may have been removed meanwhile
+                    self._rotation.rotate(-self._rotation.index(reached[0]))
                 return reached[0]
         raise failures[0]
 
@@ -406,7 +421,7 @@ class Endpoints:
         last = len(self.channels) - 1
         for number in range(last + 1):
             try:
-                endpoint = self._ready_endpoint() or await self._first_reached()
+                endpoint = await self.choose()
                 stream = await endpoint.channel.open_stream(path, metadata=metadata)
             except EtcdError as error:
                 if number == last or not classify(error).may_repeat(is_write=False):
@@ -459,9 +474,12 @@ class _UnaryCall[A: Message]:
         self._renews_token = given is None
         needs_login = given is None and endpoints._credentials is not None
         self._metadata = None if needs_login else given or ()  # None until the login has succeeded
+        # The attempts in one round of "no leader" refusals.  A sole endpoint gets no such rounds.
+        count = len(endpoints.endpoints)
+        self._no_leader_round = count if count > 1 else 0
         # With N endpoints, each "no leader" lowers it by one, from N down to 1 - N.  While it is
         # positive, attempts have the `hasleader` header.  The round after that waits for a leader.
-        self._no_leader_countdown = 0 if call_kind is LOCAL else endpoints._no_leader_round
+        self._no_leader_countdown = 0 if call_kind is LOCAL else self._no_leader_round
         self._retries: _RetryState | None = None  # its time runs from the first failure that counts
 
     async def attempt(self) -> A:
@@ -488,7 +506,7 @@ class _UnaryCall[A: Message]:
             raise error
         if endpoints.passes_over(error):
             return
-        has_turns_left = self._no_leader_countdown > 1 - endpoints._no_leader_round
+        has_turns_left = self._no_leader_countdown > 1 - self._no_leader_round
         if isinstance(error, NoLeader) and has_turns_left:
             self._no_leader_countdown -= 1
             return
@@ -536,14 +554,14 @@ class _RetryState:
             return  # such an attempt is repeated at once, and only one in `TRIES` counts as failed
         round_, turn = divmod(self._tries, endpoint_count)
         self._tries += 1
-        is_last = self._tries == endpoint_count * retry.rounds
+        is_last = self._tries >= endpoint_count * retry.rounds
         if is_last or not classify(error).may_repeat(self._is_write):
             raise error
         if self._is_write and isinstance(error, NoLeader):  # every member has had its turns
             raise error
         is_damaged = is_member_refusal(error)
         self._damaged_in_a_row = self._damaged_in_a_row + 1 if is_damaged else 0
-        are_all_damaged = self._damaged_in_a_row == endpoint_count * DAMAGED_ROUNDS
+        are_all_damaged = self._damaged_in_a_row >= endpoint_count * DAMAGED_ROUNDS
         if trio.current_time() >= self._until or are_all_damaged:
             raise error
         if turn == endpoint_count - 1:

@@ -43,16 +43,17 @@ def interrupt_calls(channel: Channel, reason: str, *, also_writes: bool) -> None
 
 async def only_trial_serves(trial: ChannelConnection, channel: Channel) -> bool:
     """Whether a trial connection serves, and the channel's own does not recover just afterwards."""
-    if not await _serves(trial):
+    if not await serves(trial):
         return False
     shortest_pause, _ = REPEAT_SECONDS
     with trio.move_on_after(MOVE_SECONDS) as patience:
-        while not await _serves(await channel.usable_connection()):  # noqa: ASYNC110
+        while not await serves(await channel.usable_connection()):  # noqa: ASYNC110
             await trio.sleep(shortest_pause)
     return patience.cancelled_caught
 
 
-async def _serves(connection: ChannelConnection) -> bool:
+async def serves(connection: ChannelConnection) -> bool:
+    """Whether the member has heard from a majority, and applied all that was committed before."""
     if not connection.protocol.has_capacity():
         return False
     try:
