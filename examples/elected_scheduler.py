@@ -10,7 +10,6 @@ import sys
 import trio
 
 import trioetcd
-from trioetcd import op
 from trioetcd.client import Hold
 
 TTL = 10  # seconds after which another one takes over from one that is lost
@@ -18,14 +17,9 @@ PAUSE = 1.0  # seconds between two jobs
 
 
 async def run_jobs(client: trioetcd.Client, leader: Hold) -> None:
+    fenced = client.fenced_by(leader)  # its writes are refused once another one leads
     while True:
-        number = int(await client.text("jobs/done", "0")) + 1
-        done = await client.txn(  # refused if another one leads by then
-            when=[op.key(leader.key).create_revision == leader.token],
-            then=[op.put("jobs/done", number)],
-        )
-        if done.succeeded:
-            print("job", number, flush=True)
+        print("job", await fenced.increment("jobs/done"), flush=True)
         await trio.sleep(PAUSE)
 
 

@@ -36,13 +36,13 @@ async def run_pool(client: Client, name: str, work: Work) -> None:
 
 async def _hand_out(client: Client, leader: Hold) -> None:
     """Move planned items to the queue, in transactions that fail once another process leads."""
-    is_leader = op.key(leader.key).create_revision == leader.token
+    fenced = client.fenced_by(leader)
     async with client.watch(prefix=PLAN, relist=True, deletes=False) as batches:
         async for batch in batches:
             for planned in batch.listing or batch.events:
                 add = await client.queue(JOBS).prepare_put(planned.key[len(PLAN) :])
                 is_planned = op.key(planned.key).exists
-                await client.txn([is_leader, is_planned], [op.delete(planned.key), add])
+                await fenced.txn([is_planned], [op.delete(planned.key), add])
 
 
 async def _work(client: Client, config: Cache, work: Work) -> None:
