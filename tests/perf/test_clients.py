@@ -2,6 +2,7 @@
 
 import pytest
 
+from scripts.bench.clients import writes
 from scripts.bench.clients.compare import Load, Row, main, report, rows
 
 
@@ -21,3 +22,15 @@ def test_every_row_is_measured(capsys):
     lines = capsys.readouterr().out.splitlines()[2:]
     assert len(lines) == len(rows(["get", "put", "watch event"]))
     assert all(float(line.split()[-1]) > 0 for line in lines)
+
+
+@pytest.mark.slow
+@pytest.mark.realtime
+def test_each_everyday_write_is_measured_beside_its_transaction(capsys, tmp_path):
+    brief = ["--rounds=1", "--seconds=0", "--clients=2", "--contended-seconds=0"]
+    writes.main([*brief, f"--directory={tmp_path}"])
+    _, *pairs, ours, by_hand = capsys.readouterr().out.splitlines()
+    assert len(pairs) == 5
+    assert all(float(line.split()[-1]) > 0 for line in pairs)
+    assert ours.startswith("2 clients, increment")
+    assert by_hand.startswith("2 clients, by hand")
