@@ -7,6 +7,9 @@ into the mailbox of an idle thread, and waits for its end.  A thread cannot be c
 Trio is cancelled, it only *interrupts* the call, and keeps waiting: the function's calls to any
 client then raise, and `is_lost` is true.  A function that returns without having noticed either
 has done its work, so `ThreadCaller.call` then returns normally.
+
+Work with `has_thread_for_each_call` has only one such thread, which does not run the calls itself.
+It starts a further thread for each of them, and is idle again at once.
 """
 
 import inspect
@@ -96,9 +99,27 @@ class ThreadCaller(JobCaller):
         with suppress(trio.RunFinishedError):
             token.run_sync_soon(self._add_thread, mailbox)
             while (call := mailbox.get()) is not None:
-                with call.in_span():
-                    self._run(call)
-                token.run_sync_soon(call.ended.set)
+                if self._work.has_thread_for_each_call:
+                    self._start_thread_for(call, token)
+                else:
+                    self._run_and_report(call, token)
+
+    def _start_thread_for(self, call: JobCall, token: EntryQueue) -> None:
+        def run() -> None:
+            current_work.set(self._work)
+            with suppress(trio.RunFinishedError):
+                self._run_and_report(call, token)
+
+        try:
+            start_thread("trioetcd-job", run)
+        except RuntimeError as error:  # the system has no more threads, which fails this call
+            call.error = error
+            token.run_sync_soon(call.ended.set)
+
+    def _run_and_report(self, call: JobCall, token: EntryQueue) -> None:
+        with call.in_span():
+            self._run(call)
+        token.run_sync_soon(call.ended.set)
 
     def _run(self, call: JobCall) -> None:
         limits.enter(call)
@@ -136,6 +157,8 @@ class ThreadCaller(JobCaller):
         call, deadline = JobCall(argument), trio.current_effective_deadline()
         mailbox = await self._idle_out.receive()
         mailbox.put(call)
+        if self._work.has_thread_for_each_call:
+            self._idle_in.send_nowait(mailbox)
         try:
             await call.ended.wait()
         except trio.Cancelled:
@@ -145,7 +168,8 @@ class ThreadCaller(JobCaller):
             if call.error is not None:
                 raise
         finally:
-            self._idle_in.send_nowait(mailbox)
+            if not self._work.has_thread_for_each_call:
+                self._idle_in.send_nowait(mailbox)
         if call.error is not None:
             raise call.error
 

@@ -72,7 +72,7 @@ class Leased(Proxy):
 
 
 class Held(Leased):
-    """The proxy of a `Hold`."""
+    """The proxy of a `Hold` or a `Partition`."""
 
     def wait_lost(self, timeout: float | timedelta = inf) -> bool:
         try:

@@ -77,6 +77,7 @@ if TYPE_CHECKING:
     from trioetcd.client.recipes.barrier import Barrier, DoubleBarrier
     from trioetcd.client.recipes.cache import Cache, Change
     from trioetcd.client.recipes.lock import Terms
+    from trioetcd.client.recipes.partitions.tenure import Partition
     from trioetcd.client.recipes.presence import Presence
     from trioetcd.client.recipes.queue.protocol.claims import Job
     from trioetcd.client.recipes.queue.protocol.dead_letters import DeadLetter
@@ -95,6 +96,7 @@ _HOMES = {
     **dict.fromkeys(("Cluster", "Member"), "cluster"),
     **dict.fromkeys(("Alarm", "KeysHash", "Maintenance", "MemberStatus"), "maintenance"),
     "DeadLetter": "recipes.queue.protocol.dead_letters",
+    "Partition": "recipes.partitions.tenure",
     "Presence": "recipes.presence",
     "Job": "recipes.queue.protocol.claims",
     "QueueStatus": "recipes.queue.status",
@@ -149,6 +151,7 @@ __all__ = [
     "NotAcquired",
     "NotApplied",
     "Pages",
+    "Partition",
     "Permission",
     "Presence",
     "PriorityQueue",

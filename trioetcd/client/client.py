@@ -1,6 +1,6 @@
 """The client class, with the methods that start the recipes."""
 
-from collections.abc import Callable
+from collections.abc import Callable, Iterable
 from contextlib import AbstractAsyncContextManager
 from datetime import timedelta, tzinfo
 from functools import cached_property, partial
@@ -31,6 +31,7 @@ if TYPE_CHECKING:  # loaded on first use
     from trioetcd.client.cluster import Cluster
     from trioetcd.client.maintenance import Maintenance
     from trioetcd.client.recipes.barrier import Barrier, DoubleBarrier
+    from trioetcd.client.recipes.partitions.tenure import Partition
     from trioetcd.client.recipes.presence import Presence
     from trioetcd.client.recipes.queue.protocol.memory import QueueMemories
     from trioetcd.client.recipes.queue.queues import PriorityQueue, Queue
@@ -38,6 +39,7 @@ if TYPE_CHECKING:  # loaded on first use
     from trioetcd.client.recipes.schedule.runs import Run, Schedule
 
 PRESENCE_TTL = 10  # seconds
+DEFAULT_SETTLE = 3  # seconds
 
 
 class Client(BaseClient, TransactionalKV):
@@ -311,6 +313,57 @@ class Client(BaseClient, TransactionalKV):
         """
         terms = Terms(self._endpoints, self._locks, name, value_bytes(value), lease_seconds(ttl))
         return start_leader_job(self._jobs, terms, function, grace)
+
+    @takes(Arguments.JOB)
+    def run_partitioned(
+        self,
+        name: Data,
+        partitions: int | Iterable[str],
+        function: "Callable[[Partition], object]",
+        *,
+        ttl: float | timedelta = PRESENCE_TTL,
+        settle: float | timedelta = DEFAULT_SETTLE,
+        grace: float | timedelta = DEFAULT_GRACE,
+    ) -> BackgroundJob:
+        """Divide partitions among processes, and run a function for each one that this one owns.
+
+            import time
+
+            def consume(partition):
+                while not partition.is_lost:
+                    print("we own", partition.name, "with token", partition.token)
+                    time.sleep(1)
+
+            client.run_partitioned("ingest", 12, consume)
+
+        `partitions` is a list of names without "/", or a number, which stands for the names "0",
+        "1" and so on.  Each partition goes to one of the processes that list it, and processes with
+        equal lists get equal shares.  The call returns at once, even if no server is reachable, and
+        the job waits through any outage.  The function is run as by `run_on_schedule`, and receives
+        a `Partition`.  If it returns or raises, it is started again after a pause, which grows from
+        1 to 30 seconds.
+
+        A partition without an owner is taken at once, and those of a crashed process after `ttl`
+        seconds.  Owned partitions move only when no process has joined or left for `settle`
+        seconds.  For such a handover, `is_lost` becomes true, and the next owner begins once the
+        function has returned.  After `grace` seconds, an async function is cancelled, whereas a
+        plain function is logged and keeps its partition.  Stopping the job or closing the client
+        hands all partitions over.
+
+        If the lease is lost, `is_lost` becomes true, and an async function is cancelled at once.
+        The job keeps its keys below `name/`, and ignores keys there that have no lease.
+
+        Raises:
+            ValueError: `partitions` or a time is invalid, or the client runs another function under
+                this name.
+            TypeError: the function cannot be called as described above, or a partition's name is
+                not a string.
+        """
+        from trioetcd.client.recipes.partitions.job import start_partitioned_job
+
+        return start_partitioned_job(
+            self, name, partitions, function, ttl=ttl, settle=settle, grace=grace
+        )
 
     def schedule(
         self,

@@ -27,6 +27,7 @@ class JobCaller:
     def __init__(self, function: JobFunction) -> None:
         """Raises TypeError if the function cannot be a job."""
         self.is_async = inspect.iscoroutinefunction(function)
+        self.awaits = self.is_async  # also true once a plain function has returned an awaitable
         self.original: Callable[..., Any] = function
         self._function = with_run_argument(function)
         self._limiter = trio.CapacityLimiter(inf)  # jobs must not use up the program's threads
@@ -68,6 +69,7 @@ class JobCaller:
             lambda: [self._call_on_thread(argument)], limiter=self._limiter
         )
         if inspect.isawaitable(result):
+            self.awaits = True
             await self._await(lambda: result, argument)
 
     def close(self) -> None:

@@ -59,6 +59,8 @@ class Work:
         self.caller = caller
         self.lifetime = lifetime
         self.concurrency = concurrency  # the most calls that the main function makes at once
+        # The number of calls is not known ahead, so the blocking client starts threads on demand.
+        self.has_thread_for_each_call = False
         self.is_stopping = False  # set at once by `stop`, whereas `stopping` may follow later
         self.stopping = trio.Event()
         self.closing = trio.Event()  # the grace period has begun
@@ -70,7 +72,7 @@ class Work:
         # How other threads reach Trio.  The blocking client has a way of its own.
         self.call_soon: Callable[[Callable[[], None]], None]
         self.call_soon = trio.lowlevel.current_trio_token().run_sync_soon
-        self._grace_seconds = grace
+        self.grace_seconds = grace
         self._grace = trio.CancelScope()
         self._waits: dict[trio.CancelScope, None] = {}  # ordered, so that simulations repeat
         self._calls: dict[trio.CancelScope, str] = {}  # with their names for the log
@@ -148,7 +150,7 @@ class Work:
         # The function has neither returned nor failed by itself.
         log.warning(
             "%s was cut off by a shutdown (`grace` is %g s)%s",
-            *(name, self._grace_seconds, "" if cause is None else f": {cause!r}"),
+            *(name, self.grace_seconds, "" if cause is None else f": {cause!r}"),
         )
         raise CutOff("the worker was shut down before the job had finished") from cause
 
@@ -217,7 +219,7 @@ class Work:
         """Go through the steps of a shutdown.  The end of the main function cancels the rest."""
         await self.closing.wait()
         with self._grace:
-            await trio.sleep(self._grace_seconds)
+            await trio.sleep(self.grace_seconds)
         self.is_cut_off = True
         for scope in self._calls:
             scope.cancel()
@@ -240,7 +242,7 @@ class Work:
             log.warning(
                 "%s is still running at a shutdown (`grace` is %g s).  It keeps its claim until "
                 "its function returns, and is cut off if the process exits first",
-                *(name, self._grace_seconds),
+                *(name, self.grace_seconds),
             )
         if self._calls:
             self.drained.set()
@@ -281,9 +283,10 @@ async def drain(works: Collection[Work]) -> None:
 
 
 class BackgroundJob:
-    """The result of `run_as_leader` or `on_change`, and the base of `ScheduledJob` and `Worker`.
+    """The result of `run_as_leader`, `run_partitioned` or `on_change`.
 
-    Any thread may use `stop` and `is_running`.  The work continues even if you discard this object.
+    It is also the base of `ScheduledJob` and `Worker`.  Any thread may use `stop` and `is_running`.
+    The work continues even if you discard this object.
     """
 
     def __init__(self, runner: Work) -> None:
