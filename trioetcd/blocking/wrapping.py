@@ -181,6 +181,8 @@ def _start_work(
     bound = inspect.signature(function).bind(*arguments, **named)
     caller = ThreadCaller(bound.arguments["function"], wrap_job_argument)
     bound.arguments["function"] = caller
+    if "partitions" in bound.arguments:  # the only LAZY argument that such a method has
+        bound.arguments["partitions"] = _evaluated(bound.arguments["partitions"])
     try:
         portal.run(start_in_trio)
     finally:

@@ -14,6 +14,7 @@ CLASSES = [one for one in EXPORTED if inspect.isclass(one)]
 PROXIED = [*filter(proxy_of, CLASSES), WatchResponses, SimulatedCluster]
 MARK_FOR_TYPE = {  # the first match counts
     "Callable[[Job]": Arguments.JOB,
+    "Callable[[Partition]": Arguments.JOB,
     "Callable[[], object]": Arguments.JOB,
     "Awaitable[": Arguments.CALLBACK,
     "Coroutine[": Arguments.CALLBACK,

@@ -56,13 +56,13 @@ BUGS = {
     "claims-during-grace": Bug(
         WORK,
         "self._stop_claiming()\n        self.closing.set()",
-        "self._grace_seconds = min(self._grace_seconds, 3)\n        self.closing.set()",
+        "self.grace_seconds = min(self.grace_seconds, 3)\n        self.closing.set()",
         jobs("trio", "return"),
         "a job began in the shutdown",
     ),
     "no-grace": Bug(
         WORK,
-        "await trio.sleep(self._grace_seconds)",
+        "await trio.sleep(self.grace_seconds)",
         "pass",
         jobs("trio", "return"),
         "a job has not had its grace",

@@ -16,7 +16,7 @@ from collections.abc import Iterable
 from functools import lru_cache
 from operator import attrgetter
 
-from trioetcd.client.recipes.partitions.assignment import WorkerId
+from trioetcd.client.recipes.partitions.assignment import WorkerId, assign
 from trioetcd.client.values import KeyValue
 from trioetcd.client.watch import Batch
 
@@ -76,6 +76,8 @@ class Group:
         self.lists: dict[WorkerId, frozenset[str]] = {}
         self.owners: dict[str, WorkerId] = {}
         self.occupants: dict[str, dict[bytes, KeyValue]] = {}  # by partition, and then by key
+        self._assignment: dict[str, WorkerId] | None = None  # None until it is needed again
+        self._shares: dict[WorkerId, list[str]] = {}  # results of `share_of`
 
     def worker_key(self, worker: WorkerId) -> bytes:
         return b"%b%b%x" % (self.prefix, _WORKER, worker)
@@ -94,11 +96,20 @@ class Group:
             for one in owned
         }
 
+    def share_of(self, worker: WorkerId) -> list[str]:
+        """The partitions that the assignment gives to this worker."""
+        if self._assignment is None:
+            self._assignment, self._shares = assign(self.lists, self.owners), {}
+        if worker not in self._shares:
+            self._shares[worker] = [name for name, one in self._assignment.items() if one == worker]
+        return self._shares[worker]
+
     def apply(self, batch: Batch) -> bool:
-        """Apply a batch of the watch, and return whether it may change the assignment."""
+        """Apply a batch of the watch, and return whether it concerns workers or owners."""
         matters = batch.listing is not None
         if batch.listing is not None:
             self.worker_keys, self.lists, self.owners, self.occupants = {}, {}, {}, {}
+            self._assignment = None
             for kv in batch.listing:
                 self._set(kv)
         for event in batch.events:
@@ -114,6 +125,7 @@ class Group:
             return self._set_occupant(name.decode(errors="surrogateescape"), kv)
         if not name.startswith(_WORKER):
             return False
+        self._assignment = None
         for worker in [one for one, old in self.worker_keys.items() if old.key == kv.key]:
             del self.worker_keys[worker], self.lists[worker]
         if kv.lease_id and kv.key == self.worker_key(kv.lease_id):
@@ -127,11 +139,25 @@ class Group:
         elif keys.pop(kv.key, None) is None:
             return False
         if not keys:
+            self._note_change(partition, None)
             del self.occupants[partition], self.owners[partition]
             return True
         # A claim needs a free partition, so an owner's key is older than any other occupant.
         first = min(keys.values(), key=attrgetter("create_revision"))
         is_claim = first.key.removeprefix(self.prefix).partition(b"/")[2] == b"%x" % first.lease_id
-        self.occupants[partition] = keys
-        self.owners[partition] = first.lease_id if is_claim else NO_WORKER
+        owner = first.lease_id if is_claim else NO_WORKER
+        self._note_change(partition, owner)
+        self.occupants[partition], self.owners[partition] = keys, owner
         return True
+
+    def _note_change(self, partition: str, new_owner: WorkerId | None) -> None:
+        """Forget the assignment, unless this change of the owner is a step that it asks for.
+
+        Such steps do not change it.  Otherwise each worker would compute it for each other's claim.
+        """
+        if self._assignment is None or (wanted := self._assignment.get(partition)) is None:
+            return
+        old_owner = self.owners.get(partition)
+        is_step = old_owner != wanted and new_owner in (None, wanted)
+        if not is_step:
+            self._assignment = None

@@ -57,7 +57,9 @@ async def _keep_taking_part(worker: Worker) -> None:
             if work.is_stopping:
                 return
             if work.lifetime.is_closed:
-                log.error("%s has ended, because its client's embedded member has stopped", work.name)
+                log.error(
+                    "%s has ended, because its client's embedded member has stopped", work.name
+                )
                 return
             has_left = trio.Event()
             leases.start_soon(take_part, worker, has_left.set)

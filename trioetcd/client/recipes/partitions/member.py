@@ -29,7 +29,6 @@ from typing import NamedTuple
 
 import trio
 
-from trioetcd.client import txn
 from trioetcd.client.background.lasting import AFTER_REFUSAL
 from trioetcd.client.background.work import PAUSE_POLL_SECONDS, Work
 from trioetcd.client.base import BaseClient
@@ -37,9 +36,9 @@ from trioetcd.client.errors import LeaseLost, log, shown
 from trioetcd.client.lease import Lease
 from trioetcd.client.recipes.cache_watch import CacheWatch
 from trioetcd.client.recipes.leased_keys import reporting_loss
-from trioetcd.client.recipes.partitions.assignment import assign
 from trioetcd.client.recipes.partitions.group import NO_WORKER, Group, encode_list
 from trioetcd.client.recipes.partitions.tenure import Partition, Tenure
+from trioetcd.client.txn import AnyCondition, Key, Operation, delete, put
 from trioetcd.client.values import prefix_range
 from trioetcd.wire.errors import LeaseNotFound, NoAnswer, TooManyOperations
 from trioetcd.wire.support.tasks import background_tasks
@@ -70,8 +69,8 @@ class Worker:
 
 
 class _Write(NamedTuple):
-    when: list[txn.AnyCondition]
-    then: list[txn.Operation]
+    when: list[AnyCondition]
+    then: list[Operation]
 
 
 async def take_part(worker: Worker, on_leaving: Callable[[], object]) -> None:
@@ -116,7 +115,6 @@ class _Member:
         self._group = Group(worker.prefix)
         self._settled_at = inf  # `settle` seconds after the last change of a worker's key
         self._used_tokens: dict[str, int] = {}  # of each partition's latest tenure
-        self._assigned: tuple[int, list[str]] = 0, []  # a revision, and the result of `_share`
         self._batch = BATCH
         self._failure: Exception | None = None  # of `_follow` or `_write`
 
@@ -155,15 +153,6 @@ class _Member:
                     self._settled_at = trio.current_time() + self._worker.settle
                 self._worker.changed.unpark_all()
 
-    def _share(self) -> list[str]:
-        """The partitions that the assignment gives to this worker."""
-        group = self._group
-        if self._assigned[0] != group.revision:
-            assignment = assign(group.lists, group.owners)
-            share = [name for name, worker in assignment.items() if worker == self._lease.id]
-            self._assigned = group.revision, share
-        return self._assigned[1]
-
     def _own_tenures(self) -> dict[str, Tenure]:
         tenures = self._worker.tenures.items()
         return {name: one for name, one in tenures if one.partition.lease is self._lease}
@@ -188,7 +177,7 @@ class _Member:
             if work.is_stopping:
                 self._hand_over_all_but([])
             elif is_settled and self._is_counted() and not self._watch.staleness():
-                self._hand_over_all_but(self._share())
+                self._hand_over_all_but(self._group.share_of(self._lease.id))
             with trio.move_on_at(inf if is_settled else self._settled_at):
                 await self._worker.changed.park()
 
@@ -278,8 +267,8 @@ class _Member:
         if not ended:
             return None
         return _Write(
-            [txn.key(key).create_revision == token for key, token in ended],
-            [txn.delete(key) for key, _ in ended],
+            [Key(key).create_revision == token for key, token in ended],
+            [delete(key) for key, _ in ended],
         )
 
     def _registration(self) -> _Write | None:
@@ -288,13 +277,13 @@ class _Member:
         if not group.revision or offer == group.lists.get(self._lease.id, frozenset()):
             return None
         key = group.worker_key(self._lease.id)
-        is_unchanged = txn.key(key).mod_revision < group.revision + 1
-        change = txn.put(key, encode_list(offer), lease=self._lease) if offer else txn.delete(key)
+        is_unchanged = Key(key).mod_revision < group.revision + 1
+        change = put(key, encode_list(offer), lease=self._lease) if offer else delete(key)
         return _Write([is_unchanged], [change])
 
     def _claims(self) -> _Write | None:
         group, free = self._group, []
-        for name in self._share():
+        for name in group.share_of(self._lease.id):
             if name not in group.owners:
                 free.append(name)
             elif group.owners[name] == NO_WORKER:
@@ -302,8 +291,8 @@ class _Member:
         if not (names := free[: self._batch]):
             return None
         return _Write(
-            [txn.Key(*prefix_range(group.partition_prefix(name))).lease_id == 0 for name in names],
-            [txn.put(group.partition_key(n, self._lease.id), b"", lease=self._lease) for n in names],
+            [Key(*prefix_range(group.partition_prefix(name))).lease_id == 0 for name in names],
+            [put(group.partition_key(n, self._lease.id), b"", lease=self._lease) for n in names],
         )
 
     def _warn_of_occupant(self, partition: str) -> None:

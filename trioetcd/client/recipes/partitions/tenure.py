@@ -22,6 +22,7 @@ from trioetcd.client.kv import KV
 from trioetcd.client.lease import Lease
 from trioetcd.client.proxy_decorators import held_by_lease
 from trioetcd.client.recipes.causes import log_failure
+from trioetcd.client.recipes.fence import Fence
 from trioetcd.client.recipes.leader_job import REPORT_SECONDS
 from trioetcd.client.transport.endpoints import Retry
 from trioetcd.wire.support.tasks import background_tasks
@@ -55,6 +56,10 @@ class Partition:
         last fenced write still succeeds.  Any thread may read the property.
         """
         return self._ending.is_set() or self._work.is_stopping or self.lease.is_lost
+
+    @property
+    def _fence(self) -> Fence:
+        return Fence(self._kv._endpoints.prefix, self.key, self.token, self.lease.id)
 
     async def wait_lost(self, timeout: float | timedelta = inf) -> bool:  # noqa: ASYNC109
         """Wait until `is_lost` is true, for at most `timeout` seconds, and return `is_lost`.

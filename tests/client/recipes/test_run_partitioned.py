@@ -1,0 +1,375 @@
+"""`run_partitioned` in the three clients."""
+
+import asyncio
+import threading
+from collections import Counter
+from contextlib import AsyncExitStack
+from functools import partial
+from queue import Empty, SimpleQueue
+
+import pytest
+import trio
+
+from tests.client.conftest import cut_off, restored_store
+from tests.client.faces import KINDS, SECONDS, open_face
+from tests.polling import until, wait_until
+from tests.seams import open_node
+from trioetcd import NodeSettings, blocking
+from trioetcd.client.recipes.line import LOCK, role_of
+from trioetcd.errors import LeaseLost
+from trioetcd.process import program_end
+
+
+class Owners:
+    """The functions of all workers.  They note who runs what, and whether two runs overlap."""
+
+    def __init__(self, cleanup_seconds: float = 0) -> None:
+        self.running = {}  # the worker and the `Partition`, by name
+        self.beginnings = []
+        self.overlaps = []
+        self._cleanup_seconds = cleanup_seconds
+
+    def start(self, client, worker, partitions, **options):
+        return client.run_partitioned("g", partitions, partial(self._own, worker), **options)
+
+    async def _own(self, worker, partition) -> None:
+        if partition.name in self.running:
+            self.overlaps.append(partition)
+        self.running[partition.name] = worker, partition
+        self.beginnings.append(partition)
+        try:
+            await partition.wait_lost()
+            await trio.sleep(self._cleanup_seconds)
+        finally:
+            del self.running[partition.name]
+
+    @property
+    def shares(self) -> Counter:
+        return Counter(worker for worker, _ in self.running.values())
+
+
+def messages(caplog) -> list[str]:
+    return [one.getMessage() for one in caplog.records if one.name == "trioetcd.client"]
+
+
+async def test_workers_share_and_hand_over_with_a_last_checkpoint(client, url_and_opener, caplog):
+    owners, checkpoints = Owners(), []
+
+    async def consume(worker, its_client, partition):
+        await owners._own(worker, partition)
+        await its_client.fenced_by(partition).put(f"g/{partition.name}/offset", partition.token)
+        checkpoints.append(partition)
+
+    def start(worker, its_client):
+        return its_client.run_partitioned("g", 4, partial(consume, worker, its_client), settle=0)
+
+    start("a", client.namespace("app/"))
+    await until(lambda: owners.shares == {"a": 4})
+    async with url_and_opener[1]() as other:
+        start("b", other.namespace("app/"))
+        await until(lambda: owners.shares == {"a": 2, "b": 2})
+    await until(lambda: owners.shares == {"a": 4})
+    assert (len(checkpoints), len(owners.beginnings), messages(caplog)) == (4, 8, [])
+    for old in checkpoints:
+        assert owners.running[old.name][1].token > old.token
+        with pytest.raises(LeaseLost):
+            await client.fenced_by(old).put("late", "")
+    keys = [kv for kv in await client.get_prefix("app/g/") if role_of(kv.key, kv.lease_id) == LOCK]
+    assert {kv.key for kv in keys} == {b"app/" + one.key for _, one in owners.running.values()}
+
+
+async def test_owned_partitions_move_only_once_the_workers_have_settled(autojump_clock):
+    owners = Owners()
+    async with open_node() as node, node.client() as a, node.client() as b, node.client() as c:
+        for worker, client in (("a", a), ("b", b), ("c", c)):
+            owners.start(client, worker, 6, settle=10)
+            await trio.sleep(9)
+            assert owners.shares == {"a": 6}
+        await trio.sleep(1.1)
+        assert (owners.shares, len(owners.beginnings)) == ({"a": 2, "b": 2, "c": 2}, 10)
+
+
+@pytest.mark.slow
+async def test_a_large_group_is_idle_and_a_rebalance_writes_what_moves(autojump_clock):
+    owners = Owners()
+    async with open_node() as node, AsyncExitStack() as stack:
+        clients = [await stack.enter_async_context(node.client()) for _ in range(51)]
+        jobs = [owners.start(clients[worker], worker, 1000, ttl=60) for worker in range(50)]
+        await trio.sleep(5)
+        assert list(owners.shares.values()) == [20] * 50
+        before, begun = (
+            (await clients[0].get_prefix("g/", limit=1)).revision,
+            len(owners.beginnings),
+        )
+        await trio.sleep(25)
+        assert (await clients[0].get_prefix("g/", limit=1)).revision == before
+        assert len(await clients[0].leases()) == 50
+        jobs.append(owners.start(clients[50], 50, 1000))
+        await trio.sleep(5)
+        assert (owners.shares[50], len(owners.beginnings) - begun) == (19, 19)
+        assert (await clients[0].get_prefix("g/", limit=1)).revision <= before + 1 + 2 * 19
+        assert not owners.overlaps
+        for job in jobs:  # together, or each client's close would cause a rebalance
+            job.stop()
+
+
+async def test_a_server_with_a_low_limit_of_operations_gets_smaller_batches(autojump_clock, caplog):
+    owners = Owners()
+    async with open_node(NodeSettings(max_txn_ops=8)) as node, node.client() as client:
+        owners.start(client, "a", 150)
+        await trio.sleep(1)
+        assert (owners.shares, messages(caplog)) == ({"a": 150}, [])
+
+
+async def test_each_partition_goes_to_a_worker_that_lists_it(autojump_clock):
+    owners = Owners()
+    async with open_node() as node, node.client() as a, node.client() as b:
+        old = owners.start(a, "old", ["x", "y"])
+        await trio.sleep(1)
+        owners.start(b, "new", ["y", "z"])
+        await trio.sleep(5)
+        assert (owners.running["x"][0], owners.running["z"][0]) == ("old", "new")
+        old.stop()
+        await trio.sleep(0.1)
+        assert (sorted(owners.running), owners.shares) == (["y", "z"], {"new": 2})
+        assert await old.wait(0)
+
+
+@pytest.mark.parametrize(("cleanup", "handover"), [(4, 4), (100, 5)])
+@pytest.mark.parametrize("cause", ["join", "stop"])
+async def test_the_next_owner_begins_when_the_function_has_ended_or_is_cancelled(
+    autojump_clock, caplog, cause, cleanup, handover
+):
+    owners = Owners(cleanup)
+    async with open_node() as node, node.client() as a, node.client() as b:
+        job = owners.start(a, "a", 2, settle=0, grace=5)
+        await trio.sleep(1)
+        owners.start(b, "b", 2)
+        if cause == "stop":
+            job.stop()
+        await trio.sleep(handover - 0.1)
+        assert owners.shares == {"a": 2}
+        await trio.sleep(0.2)
+        assert (owners.shares["b"], owners.overlaps) == (1 if cause == "join" else 2, [])
+        assert ("is cancelled" in caplog.text) == (cleanup > 5)
+
+
+@pytest.mark.parametrize("error", [None, KeyError("in the job")])
+async def test_a_function_that_ends_is_started_again_with_a_backoff(autojump_clock, caplog, error):
+    starts = {"0": [], "1": []}
+
+    async def consume(partition):
+        starts[partition.name].append(partition.token)
+        if partition.name == "1":
+            await partition.wait_lost()
+        elif error is not None:
+            raise error
+
+    async with open_node() as node, node.client() as client:
+        client.run_partitioned("g", 2, consume)
+        await trio.sleep(10)  # the pauses are 1, 2, 4 and 8 s, each within a fifth
+    assert (len(starts["0"]), len(set(starts["0"])), len(starts["1"])) == (4, 1, 1)
+    assert caplog.text.count("(partition '0') has failed") == (4 if error else 0)
+
+
+@pytest.mark.parametrize("blow", ["key", "lease", "prefix"])
+async def test_a_loss_cancels_the_function_and_the_worker_returns(autojump_clock, blow):
+    owners = Owners(cleanup_seconds=100)
+    async with open_node() as node, node.client() as client:
+        owners.start(client, "a", 2, grace=60)
+        await trio.sleep(1)
+        (_, first), (_, second) = owners.running["0"], owners.running["1"]
+        if blow == "lease":
+            await client.revoke_lease(first.lease)
+        else:
+            await client.delete_prefix(first.key if blow == "key" else "g/")
+        await trio.sleep(3)
+        assert (first.is_lost, second.is_lost) == (True, blow != "key")
+        assert owners.running["0"][1].token > first.token
+        assert (owners.shares, owners.overlaps, len(await client.leases())) == ({"a": 2}, [], 1)
+
+
+async def test_a_crashed_worker_is_replaced_after_its_ttl_and_joins_again(autojump_clock, caplog):
+    owners = Owners()
+    async with cut_off() as (direct, client, served):
+        owners.start(client, "a", 4, ttl=10)
+        owners.start(direct, "b", 4)
+        for _ in range(2):
+            await trio.sleep(12)
+            assert owners.shares == {"b": 4}
+            async with served():
+                await trio.sleep(15)
+                assert owners.shares == {"a": 2, "b": 2}
+            await trio.sleep(5)
+            assert owners.shares == {"a": 2, "b": 2}
+    assert (owners.overlaps, caplog.text.count("has lost its partitions")) == ([], 1)
+
+
+async def test_a_worker_returns_after_a_restore_with_lower_revisions(autojump_clock):
+    owners = Owners()
+    async with restored_store() as (_, direct, client, restore):
+        owners.start(client, "a", 2)
+        await trio.sleep(1)
+        await restore()
+        await trio.sleep(5)
+        assert (len(owners.beginnings), owners.shares) == (4, {"a": 2})
+        assert all([await direct.get(one.key) for _, one in owners.running.values()])
+
+
+async def test_a_key_with_a_lease_occupies_a_partition_and_is_reported(autojump_clock, caplog):
+    owners = Owners()
+    async with open_node() as node, node.client() as client:
+        await client.put("g/0/note", "", ttl=10)
+        await client.put("g/1/offset", "7")
+        lease = await client.grant_lease(100)
+        await client.put(f"g/~worker-{lease.id:x}", "no JSON", lease=lease)
+        owners.start(client, "a", 2)
+        await trio.sleep(5)
+        assert list(owners.running) == ["1"]
+        assert "the key 'g/0/note' has a lease" in caplog.text
+        await trio.sleep(10)
+        assert owners.shares == {"a": 2}
+
+
+async def test_an_ending_program_leaves_free_partitions_to_the_others(autojump_clock, monkeypatch):
+    owners = Owners()
+    async with open_node() as node, node.client() as a, node.client() as b:
+        owners.start(a, "a", 4)
+        other = owners.start(b, "b", 4)
+        await trio.sleep(5)
+        with monkeypatch.context() as patch:
+            patch.setattr(program_end, "is_ending", lambda: True)
+            other.stop()
+            await trio.sleep(5)
+            assert (owners.shares, await a.count_prefix("g/~")) == ({"a": 2}, 0)
+        await trio.sleep(1)
+        assert owners.shares == {"a": 4}
+
+
+@pytest.mark.realtime
+async def test_a_role_needs_only_the_prefix(caplog):
+    owners = Owners()
+    async with open_node(NodeSettings(bcrypt_cost=4)) as node, node.client() as root:
+        for name in ("root", "app"):
+            await root.auth.add_user(name, "secret")
+            await root.auth.add_role(name)
+            await root.auth.grant_role(name, name)
+        await root.auth.grant("app", "readwrite", prefix="g/")
+        await root.auth.enable()
+        async with node.client(user="app", password="secret") as client:
+            owners.start(client, "a", 3)
+            client.run_partitioned("forbidden", 3, print)
+            await until(lambda: owners.shares == {"a": 3} and "cannot run yet" in caplog.text)
+    assert [text.split(",")[0] for text in messages(caplog)] == [
+        "the partitioned job 'forbidden' cannot run yet"
+    ]
+
+
+@pytest.mark.parametrize(
+    ("partitions", "error"),
+    [
+        *((one, ValueError) for one in (0, -1, 10**9, [], [""], ["a/b"], ["a", "a"], ["\ud800"])),
+        *((one, TypeError) for one in (True, "abc", 1.5, None, [1], [b"a"])),
+    ],
+)
+async def test_invalid_partitions_are_refused(partitions, error):
+    async with open_node() as node, node.client() as client:
+        with pytest.raises(error):
+            client.run_partitioned("g", partitions, print)
+
+
+@pytest.fixture
+def served():
+    with blocking.open_node(listen=["http://127.0.0.1:0"]) as node:
+        yield node.client_urls[0]
+
+
+def job_threads() -> int:
+    return sum(one.name == "trioetcd-job" for one in threading.enumerate())
+
+
+@pytest.mark.realtime
+@pytest.mark.parametrize("kind", KINDS)
+def test_a_plain_function_that_ignores_the_handover_keeps_its_partition(served, kind, caplog):
+    begun, may_return = SimpleQueue(), threading.Event()
+
+    def stubborn(partition):
+        begun.put(partition)
+        may_return.wait(SECONDS)
+        other.fenced_by(partition).put(f"done/{partition.name}", "")
+
+    def polite(partition):
+        begun.put(partition)
+        partition.wait_lost()
+
+    with blocking.open_client(served) as other, open_face(kind, served) as call:
+        call(lambda client: client.run_partitioned("g", 2, stubborn, settle=0, grace=0))
+        first = {one.name: one for one in (begun.get(timeout=SECONDS) for _ in range(2))}
+        other.run_partitioned("g", 2, polite)
+        wait_until(lambda: "keeps the partition" in caplog.text)
+        assert (first["0"].is_lost, first["1"].is_lost, begun.empty()) == (False, True, True)
+        may_return.set()
+        while (later := begun.get(timeout=SECONDS)).name != "1":
+            pass
+        assert later.token > other.get("done/1").mod_revision
+
+
+@pytest.mark.realtime
+def test_a_plain_function_that_outlasts_its_lease_does_not_hold_up_the_others(served):
+    begun, may_return = SimpleQueue(), threading.Event()
+
+    def consume(partition):
+        begun.put(partition)
+        if partition.name == "0":
+            may_return.wait(SECONDS)
+        partition.wait_lost()
+
+    with blocking.open_client(served) as client:
+        client.run_partitioned("g", (str(number) for number in range(2)), consume)
+        first, _ = begun.get(timeout=SECONDS), begun.get(timeout=SECONDS)
+        client.revoke_lease(first.lease.id)
+        assert begun.get(timeout=SECONDS).name == "1"
+        with pytest.raises(Empty):
+            begun.get(timeout=0.2)
+        may_return.set()
+        assert begun.get(timeout=SECONDS).name == "0"
+
+
+@pytest.mark.realtime
+def test_the_blocking_client_starts_a_thread_only_for_a_partition_that_it_owns(served):
+    begun, before = SimpleQueue(), job_threads()
+
+    def consume(partition):
+        begun.put(partition)
+        partition.wait_lost()
+
+    with blocking.open_client(served) as client:
+        lease = client.grant_lease(600)
+        for name in range(2, 40):
+            client.put(f"g/{name}/{lease.id:x}", "", lease=lease)
+        client.run_partitioned("g", 40, consume)
+        assert {begun.get(timeout=SECONDS).name for _ in range(2)} == {"0", "1"}
+        assert job_threads() <= before + 3
+
+
+@pytest.mark.realtime
+@pytest.mark.parametrize("is_lambda", [False, True])
+def test_an_asyncio_function_is_cancelled_after_grace(served, is_lambda):
+    events = SimpleQueue()
+
+    async def consume(partition):
+        events.put("begins")
+        try:
+            await asyncio.sleep(SECONDS)
+        except asyncio.CancelledError:
+            events.put("is cancelled")
+            raise
+
+    function = (lambda partition: consume(partition)) if is_lambda else consume
+    with open_face("asyncio", served) as call:
+        job = call(lambda client: client.run_partitioned("g", 1, function, grace=0.1))
+        assert events.get(timeout=SECONDS) == "begins"
+        job.stop()
+        assert events.get(timeout=SECONDS) == "is cancelled"
+        assert call(lambda _: job.wait(SECONDS))
+        assert call(lambda client: client.leases()) == []
