@@ -123,4 +123,26 @@ BUGS = [
         ),
         _focus("presence"),
     ),
+    Bug(
+        "partition-is-released-before-its-function-ends",
+        violations.TwoHolders,
+        _edit(
+            "recipes/partitions/member.py",
+            "token != running.get(name)",
+            "(token != running.get(name) or self._work.is_stopping)",
+        ),
+        _focus("partitions"),
+    ),
+    Bug(
+        "partition-is-claimed-although-it-is-owned",
+        violations.TwoHolders,
+        _edit("recipes/partitions/member.py", ".lease_id == 0", ".lease_id > -1"),
+        _focus("partitions", "late-request"),
+    ),
+    Bug(
+        "partitions-are-never-handed-over",
+        violations.Stuck,
+        _edit("recipes/partitions/member.py", "elif is_settled and", "elif False and"),
+        _focus("partitions"),
+    ),
 ]

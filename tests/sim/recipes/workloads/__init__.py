@@ -4,6 +4,7 @@ from tests.sim.recipes.workloads.barriers import Barrier, DoubleBarrier
 from tests.sim.recipes.workloads.base import Workload
 from tests.sim.recipes.workloads.copies import Cache, Settings
 from tests.sim.recipes.workloads.locks import Leadership, Lock
+from tests.sim.recipes.workloads.partitions import Partitions
 from tests.sim.recipes.workloads.presence import Presence
 from tests.sim.recipes.workloads.queue import Queue
 from tests.sim.recipes.workloads.queue_order import QueueOrder
@@ -27,4 +28,5 @@ RECIPES: dict[str, type[Workload]] = {
     "cache": Cache,
     "settings": Settings,
     "presence": Presence,
+    "partitions": Partitions,
 }
