@@ -83,9 +83,10 @@ class Auth:
         """Return the names of all users."""
 
 class BackgroundJob:
-    """The result of `run_as_leader` or `on_change`, and the base of `ScheduledJob` and `Worker`.
+    """The result of `run_as_leader`, `run_partitioned` or `on_change`.
 
-    Any thread may use `stop` and `is_running`.  The work continues even if you discard this object.
+    It is also the base of `ScheduledJob` and `Worker`.  Any thread may use `stop` and `is_running`.
+    The work continues even if you discard this object.
     """
     @property
     def is_running(self) -> bool:
@@ -678,6 +679,50 @@ class Client:
             ValueError: the times or the time zone are invalid, or the client runs another function
                 under this name.
             TypeError: the function cannot be called as described above.
+        """
+    def run_partitioned(
+        self,
+        name: Data,
+        partitions: int | Iterable[str],
+        function: Callable[[Partition], object],
+        *,
+        ttl: float | timedelta = 10,
+        settle: float | timedelta = 3,
+        grace: float | timedelta = 5,
+    ) -> BackgroundJob:
+        """Divide partitions among processes, and run a function for each one that this one owns.
+
+            import time
+
+            def consume(partition):
+                while not partition.is_lost:
+                    print("we own", partition.name, "with token", partition.token)
+                    time.sleep(1)
+
+            client.run_partitioned("ingest", 12, consume)
+
+        `partitions` is a list of names without "/", or a number, which stands for the names "0",
+        "1" and so on.  Each partition goes to one of the processes that list it, and processes with
+        equal lists get equal shares.  The call returns at once, even if no server is reachable, and
+        the job waits through any outage.  The function is run as by `run_on_schedule`, and receives
+        a `Partition`.  If it returns or raises, it is started again after a pause, which grows from
+        1 to 30 seconds.
+
+        A partition without an owner is taken at once, and those of a crashed process after `ttl`
+        seconds.  Owned partitions move only when no process has joined or left for `settle`
+        seconds.  For such a handover, `is_lost` becomes true, and the next owner begins once the
+        function has returned.  After `grace` seconds, an async function is cancelled, whereas a
+        plain function is logged and keeps its partition.  Stopping the job or closing the client
+        hands all partitions over.
+
+        If the lease is lost, `is_lost` becomes true, and an async function is cancelled at once.
+        The job keeps its keys below `name/`, and ignores keys there that have no lease.
+
+        Raises:
+            ValueError: `partitions` or a time is invalid, or the client runs another function under
+                this name.
+            TypeError: the function cannot be called as described above, or a partition's name is
+                not a string.
         """
     def schedule(
         self,
@@ -1343,6 +1388,30 @@ class Pages:
         """Open the stream without a `with` block.  `close` ends it."""
     def close(self) -> None:
         """Stop the iteration.  Any thread may call it: a loop that waits for an item then ends."""
+
+class Partition:
+    """A partition that this process owns, as the function of `Client.run_partitioned` gets it.
+
+    Pass it to `Client.fenced_by` for writes to the store, and send its `token` with writes to other
+    resources, so that they can reject a delayed write from an earlier owner.
+    """
+
+    name: str
+    token: int
+    key: bytes
+    lease: Lease
+    @property
+    def is_lost(self) -> bool:
+        """Whether the function should return, because the partition is handed over or was lost.
+
+        During a handover, this process owns the partition until the function has returned, so a
+        last fenced write still succeeds.  Any thread may read the property.
+        """
+    def wait_lost(self, timeout: float | timedelta = ...) -> bool:
+        """Wait until `is_lost` is true, for at most `timeout` seconds, and return `is_lost`.
+
+        Use it in place of a sleep between two rounds of work, to stop at once.
+        """
 
 class Presence:
     """A key that `Client.presence` keeps in the store, and writes again whenever it disappears."""

@@ -254,7 +254,7 @@ async def test_a_role_needs_only_the_prefix(caplog):
             await root.auth.add_user(name, "secret")
             await root.auth.add_role(name)
             await root.auth.grant_role(name, name)
-        await root.auth.grant("app", "readwrite", prefix="g/")
+        await root.auth.grant("app", access="readwrite", prefix="g/")
         await root.auth.enable()
         async with node.client(user="app", password="secret") as client:
             owners.start(client, "a", 3)
