@@ -1,6 +1,7 @@
 """`run_partitioned` in the three clients."""
 
 import asyncio
+import os
 import threading
 from collections import Counter
 from contextlib import AsyncExitStack
@@ -282,6 +283,26 @@ async def test_invalid_partitions_are_refused(partitions, error):
 def served():
     with blocking.open_node(listen=["http://127.0.0.1:0"]) as node:
         yield node.client_urls[0]
+
+
+@pytest.mark.realtime
+@pytest.mark.skipif(not hasattr(os, "fork"), reason="needs fork")
+@pytest.mark.filterwarnings("ignore:.*fork:DeprecationWarning")
+def test_the_partitions_stay_with_the_parent_of_a_fork(served):
+    begun = SimpleQueue()
+
+    def consume(partition):
+        begun.put(partition)
+        partition.wait_lost()
+
+    with blocking.open_client(served) as client:
+        job = client.run_partitioned("g", 1, consume)
+        partition = begun.get(timeout=SECONDS)
+        if (child := os.fork()) == 0:
+            os._exit(0 if partition.is_lost and not job.is_running else 1)
+        assert os.waitpid(child, 0)[1] == 0
+        assert not partition.is_lost
+        client.fenced_by(partition).put("checkpoint", 1)
 
 
 def job_threads() -> int:

@@ -51,7 +51,18 @@ async def _keep_taking_part(worker: Worker) -> None:
         await work.stopping.wait()
         worker.changed.unpark_all()
 
-    async with background_tasks(announce_stop), trio.open_nursery() as leases:
+    async def announce_ends_of_pauses() -> None:
+        """A pause matters only once something changes, so an idle worker does not look for it."""
+        while True:
+            await worker.changed.park()
+            if work.is_paused:
+                await work.wait_while_paused()
+                worker.changed.unpark_all()
+
+    async with (
+        background_tasks(announce_stop, announce_ends_of_pauses),
+        trio.open_nursery() as leases,
+    ):
         while True:
             await work.wait_while_paused()
             if work.is_stopping:

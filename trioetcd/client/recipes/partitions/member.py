@@ -30,7 +30,7 @@ from typing import NamedTuple
 import trio
 
 from trioetcd.client.background.lasting import AFTER_REFUSAL
-from trioetcd.client.background.work import PAUSE_POLL_SECONDS, Work
+from trioetcd.client.background.work import Work
 from trioetcd.client.base import BaseClient
 from trioetcd.client.errors import LeaseLost, log, shown
 from trioetcd.client.lease import Lease
@@ -229,8 +229,7 @@ class _Member:
         while True:
             write = self._releases() or self._registration() or self._claims()
             if write is None:
-                with trio.move_on_after(PAUSE_POLL_SECONDS if self._work.is_paused else inf):
-                    await self._worker.changed.park()
+                await self._worker.changed.park()
                 continue
             try:
                 await self._send(write)
