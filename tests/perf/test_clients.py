@@ -2,7 +2,7 @@
 
 import pytest
 
-from scripts.bench.clients import writes
+from scripts.bench.clients import rebalance, writes
 from scripts.bench.clients.compare import Load, Row, main, report, rows
 
 
@@ -34,3 +34,12 @@ def test_each_everyday_write_is_measured_beside_its_transaction(capsys, tmp_path
     assert all(float(line.split()[-1]) > 0 for line in pairs)
     assert ours.startswith("2 clients, increment")
     assert by_hand.startswith("2 clients, by hand")
+
+
+@pytest.mark.slow
+@pytest.mark.realtime
+def test_a_rebalance_moves_and_stops_only_the_share_of_one_worker(capsys, tmp_path):
+    brief = ["--partitions=12", "--workers=3", "--settle=0", "--only=trioetcd"]
+    rebalance.main([*brief, f"--directory={tmp_path}"])
+    table = [line.split() for line in capsys.readouterr().out.splitlines()[2:]]
+    assert [(row[2], *row[4:]) for row in table] == [("join", "4", "4"), ("exit", "4", "4")]
