@@ -103,6 +103,10 @@ class SoftCheckpoints:
 
     # -- Every member
 
+    @property
+    def has_long_leases(self) -> bool:
+        return bool(self._long)
+
     def load(self, ttls: dict[LeaseID, int], index: int, term: int, now: float) -> None:
         """Begin without checkpoints, at the leases and the last entry of a database."""
         for lease_id in list(self._long):

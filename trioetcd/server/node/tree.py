@@ -75,6 +75,7 @@ from trioetcd.server.node.duties.compactor import Compactor, policy_for
 from trioetcd.server.node.duties.monitor import MonitorParts, run_monitor
 from trioetcd.server.node.services import Services
 from trioetcd.server.peer.links import run_links
+from trioetcd.server.storage.lease_file import LeaseFile
 from trioetcd.wire.support.log import Log
 
 DERIVED_BURST, PEERS_BURST, PERIOD = 5, 10, 60.0  # restarts within PERIOD seconds
@@ -159,6 +160,7 @@ def durable(parts: Components, services: Services) -> list[Child]:
         parts.snapshotter,
         parts.lessor,
         parts.state.leases,
+        parts.lease_file,
         parts.hub,
         parts.store,
         parts.revision_times,
@@ -303,6 +305,7 @@ class AppliedListeners:
     snapshotter: Snapshotter
     lessor: Lessor
     leases: LeaseTable
+    lease_file: LeaseFile
     hub: WatchHub
     store: Store
     revision_times: RevisionTimes
@@ -333,6 +336,7 @@ class AppliedListeners:
         self.ended_leases.note(changes.revoked, self.store.revision)
         index = self.store.backend.applied_index
         self.lessor.soft_checkpoints.leases_changed(changes, index, trio.current_time())
+        self.lease_file.leases_changed()
         self.lessor.changed(changes)
 
     def installing(self, snapshot: SnapshotMetadata) -> None:

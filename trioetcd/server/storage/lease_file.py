@@ -15,7 +15,7 @@ write it stops nothing.  It exists only while there are soft checkpoints.
 import os.path
 from collections.abc import Awaitable, Callable
 from contextlib import closing, suppress
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from itertools import chain, starmap
 from struct import Struct
 
@@ -47,6 +47,7 @@ class LeaseFile:
     log: Log
     _saved: Saved | None = None  # what the file has, if there is one
     _has_failed: bool = False
+    _idle: trio.lowlevel.ParkingLot = field(default_factory=trio.lowlevel.ParkingLot)  # for `run`
 
     def resume(self, index: int, term: int) -> bool:
         """Continue the file's checkpoints up to the database's last entry, if possible.  Blocks."""
@@ -65,9 +66,15 @@ class LeaseFile:
         except OSError as error:
             self._warn(error)
 
+    def leases_changed(self) -> None:
+        if self.checkpoints.has_long_leases:
+            self._idle.unpark_all()
+
     async def run(self, *, task_status: trio.TaskStatus[None] = trio.TASK_STATUS_IGNORED) -> None:
         task_status.started()
         while True:
+            if self._saved is None and not self.checkpoints.has_long_leases:
+                await self._idle.park()
             await trio.sleep(SAVE_SECONDS)
             saved = self.checkpoints.save()
             if saved != self._saved and (saved is None or await self.flush() >= saved.index):
