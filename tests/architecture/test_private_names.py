@@ -42,7 +42,7 @@ BUILT_IN = {"_signal", "_socket"}
 # objects from elsewhere, and so do not import that file.
 OURS = {
     "trioetcd/client/base.py": {"_watch_responses"},
-    "trioetcd/client/kv.py": {"_scan"},
+    "trioetcd/client/kv.py": {"_direct", "_scan"},
     "trioetcd/client/lease.py": {"_keep_alive_response"},
     "trioetcd/client/transport/endpoints.py": {"_pause"},
     "trioetcd/server/config/node_settings.py": {"_adds_itself", "_bootstrap_cluster", "_has_peers"},

@@ -9,6 +9,8 @@ import pytest
 
 from tests.client.faces import KINDS, open_face
 from trioetcd import LeaseLost, aio, blocking, op
+from trioetcd.client.bridge.direct_reads import DIRECT_READS
+from trioetcd.client.kv import KV
 from trioetcd.testing import serve
 
 
@@ -31,6 +33,17 @@ def test_each_client_takes_a_blocking_lock_for_one_acquisition(server, kind):
         with lock, pytest.raises(LeaseLost):
             call(lambda _: fenced.put("n", 4))
     assert server.client.get("n") is None
+
+
+@pytest.mark.parametrize("kind", KINDS)
+def test_each_client_reads_through_a_fence(server, kind):
+    server.client.put("k", "v")
+    with open_face(kind, server.url) as call, server.client.lock("z") as lock:
+        fenced = call(lambda client: client.fenced_by(lock))
+        for read in DIRECT_READS:
+            name, arguments = read.__name__, ("k", "l") if read is KV.range else ("k",)
+            found = call(lambda _, n=name, a=arguments: getattr(fenced, n)(*a))
+            assert found == getattr(server.client, name)(*arguments), name
 
 
 def test_an_asyncio_lock_fences_the_stm_of_both_clients(server):

@@ -1,7 +1,5 @@
 """Base class of the client: keys, watches and leases, on which locks, queues and caches build."""
 
-from typing import TYPE_CHECKING
-
 from trioetcd.client.background.lasting import LastingBlocks
 from trioetcd.client.background.work import BackgroundJobs
 from trioetcd.client.kv import KV
@@ -12,9 +10,6 @@ from trioetcd.client.transport.nursery import IsolatingNursery
 from trioetcd.client.values import Data, range_of
 from trioetcd.client.watch import Watch, WatchRange, WatchResponses
 from trioetcd.wire.pb import etcdserverpb
-
-if TYPE_CHECKING:
-    from trioetcd.wire.grpc.local.threads import ThreadConnection
 
 _COMPACT = "/etcdserverpb.KV/Compact"
 
@@ -28,7 +23,6 @@ class BaseClient(KV, Leases, Calls):
         Leases.__init__(self, endpoints, nursery)
         self._jobs = BackgroundJobs(nursery, endpoints.lifetime)
         self._lasting = LastingBlocks(nursery, endpoints.lifetime)
-        self._direct: ThreadConnection | None = None  # see bridge/direct_reads.py
 
     async def compact(self, revision: int, *, physical: bool = False) -> None:
         """Discard the history before `revision`, so that it can no longer be read or watched.

@@ -4,7 +4,7 @@ from collections import deque
 from collections.abc import Mapping, Sequence
 from datetime import timedelta
 from functools import partial
-from typing import Protocol, Self
+from typing import TYPE_CHECKING, Protocol, Self
 
 import trio
 from google.protobuf.message import Message
@@ -52,6 +52,9 @@ from trioetcd.wire.grpc.client.failures import classify
 from trioetcd.wire.pb import etcdserverpb
 from trioetcd.wire.pb.etcdserverpb import PutResponse, RangeRequest, RangeResponse
 
+if TYPE_CHECKING:
+    from trioetcd.wire.grpc.local.threads import ThreadConnection
+
 PAGE_KEYS = 1000
 FIRST_SCAN_KEYS, SCAN_NAMES = 8, 2000  # in the first page of a scan, and in pages without values
 SCAN_BYTES = 4 << 20  # of a scan's page, if its keys are as large as the largest of the page before
@@ -78,6 +81,7 @@ class KV:
     def __init__(self, endpoints: Endpoints) -> None:
         self._endpoints = endpoints
         self._writer: Writer = endpoints
+        self._direct: ThreadConnection | None = None  # see bridge/direct_reads.py
         self._lease_pool = LeasePool()
 
     async def get(
