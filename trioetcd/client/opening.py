@@ -104,6 +104,7 @@ async def open_client(
     """
     if not is_in_trio():
         raise RuntimeError("this client needs Trio: in an asyncio program, use trioetcd.aio")
+    check_sync_endpoints(sync_endpoints)
     seams = _seams or ClientSeams()
     rng = seams.rng or random.Random()
     addresses, login = addresses_and_user(
@@ -158,6 +159,12 @@ def endpoints_factory(tracing: bool | Tracing) -> Callable[..., Endpoints]:
 
         raise ImportError(f"`tracing` needs OpenTelemetry: {install_command('tracing')}") from error
     return partial(TracedEndpoints, Tracing() if tracing is True else tracing)
+
+
+def check_sync_endpoints(value: object) -> None:
+    """Raises TypeError, also for a number, with which Go's client would set an interval."""
+    if not isinstance(value, bool):
+        raise TypeError(f"`sync_endpoints` must be True or False, not {value!r}")
 
 
 def _credentials_of(login: User) -> Credentials | None:

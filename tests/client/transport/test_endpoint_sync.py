@@ -255,3 +255,11 @@ def test_asyncio_blocking_and_forked_clients_follow_go_members(kind, tmp_path, m
     finally:
         old.kill()
         new.kill()
+
+
+async def test_an_interval_in_place_of_the_switch_is_refused():
+    with pytest.raises(TypeError, match="True or False"):
+        trioetcd.blocking.open_client("http://127.0.0.1:1", sync_endpoints=30)
+    with pytest.raises(TypeError, match="True or False"):
+        async with trioetcd.open_client("http://127.0.0.1:1", sync_endpoints=30):
+            pass
