@@ -711,11 +711,12 @@ class Client:
         A partition without an owner is taken at once, and those of a crashed process after `ttl`
         seconds.  Owned partitions move only when no process has joined or left for `settle`
         seconds.  For such a handover, `is_lost` becomes true, and the next owner begins once the
-        function has returned.  After `grace` seconds, an async function is cancelled, whereas a
-        plain function is logged and keeps its partition.  Stopping the job or closing the client
-        hands all partitions over.
+        function has returned.  After `grace` seconds, a plain function is logged, and keeps its
+        partition.  Stopping the job or closing the client hands all partitions over.
 
-        If the lease is lost, `is_lost` becomes true, and an async function is cancelled at once.
+        If the lease is lost, `is_lost` becomes true as well.  In Trio and asyncio, an async
+        function is then cancelled at once, and in a handover after `grace`.
+
         The job keeps its keys below `name/`, and ignores keys there that have no lease.
 
         Raises:

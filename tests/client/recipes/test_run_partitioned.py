@@ -264,6 +264,18 @@ async def test_a_role_needs_only_the_prefix(caplog):
     assert [text.split(",")[0] for text in messages(caplog)] == [
         "the partitioned job 'forbidden' cannot run yet"
     ]
+    assert "needs to read and write the prefix 'forbidden/'" in caplog.text
+
+
+async def test_a_second_job_of_a_client_under_one_name_is_reported(autojump_clock, caplog):
+    owners = Owners()
+    async with open_node() as node, node.client() as client:
+        first = owners.start(client, "a", ["x", "y"])
+        first.stop()
+        owners.start(client, "a", ["x"])
+        assert not messages(caplog)
+        owners.start(client, "a", ["y"])
+    assert "stop the first job" in caplog.text
 
 
 @pytest.mark.parametrize(

@@ -45,7 +45,7 @@ class JobCaller:
             with suppress(ValueError):  # a built-in function without a signature
                 signature_of(self.original, follow_wrapped=False).bind(None)
         except TypeError:
-            raise TypeError("a worker's function must take the job as its argument") from None
+            raise TypeError("the function must take the job or partition as its argument") from None
         self._function = self.original
 
     def offer_argument(self) -> None:

@@ -33,7 +33,11 @@ def start_partitioned_job(
     ttl_seconds, settle_seconds = lease_seconds(ttl), duration_seconds("settle", settle, minimum=0)
     what = f"the partitioned job {shown(to_bytes(name))!r}"
     key = client._endpoints.prefix + prefix
-    client._jobs.is_repeated(key, function, what)  # the same function again is one more worker
+    if client._jobs.is_repeated(key, function, what):
+        log.warning(
+            "this client runs %s twice, as two workers: to change the list, stop the first job",
+            what,
+        )
 
     async def main(work: Work) -> None:
         await _keep_taking_part(Worker(client, work, prefix, names, ttl_seconds, settle_seconds))

@@ -40,7 +40,7 @@ from trioetcd.client.recipes.partitions.group import NO_WORKER, Group, encode_li
 from trioetcd.client.recipes.partitions.tenure import Partition, Tenure
 from trioetcd.client.txn import AnyCondition, Key, Operation, delete, put
 from trioetcd.client.values import prefix_range
-from trioetcd.wire.errors import LeaseNotFound, NoAnswer, TooManyOperations
+from trioetcd.wire.errors import LeaseNotFound, NoAnswer, PermissionDenied, TooManyOperations
 from trioetcd.wire.support.tasks import background_tasks
 
 BATCH = 100  # claims or releases in one transaction; etcd allows 128 operations by default
@@ -63,6 +63,9 @@ class Worker:
 
     def warn_once(self, subject: object, text: str, *arguments: object) -> None:
         """Log a warning, unless this subject has had one since the last successful write."""
+        if subject is PermissionDenied:
+            text += ".  Its role needs to read and write the prefix %r"
+            arguments += (shown(self.client._endpoints.prefix + self.prefix),)
         if subject not in self.reported:
             self.reported.add(subject)
             log.warning("%s " + text, self.work.name, *arguments)

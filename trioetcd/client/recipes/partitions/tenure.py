@@ -147,7 +147,7 @@ class Tenure:
 
     def _report_overrun(self, seconds: float) -> None:
         text = "%s was asked to stop %.0f s ago, and is still running.  "
-        advice = "  Let it check `is_lost`, or pause with `wait_lost`"
+        advice = "  Let it check `is_lost`"
         if self.is_lost:
             text += "The partition is lost, and may have another owner."
             log.error(text + advice, self._name, seconds)
