@@ -60,7 +60,7 @@ def finish_force(
         try:
             _jump(storage, settings, unix_seconds, log)
         except (UnknownEntry, SnapshotRefused) as error:
-            raise StartError(f"cannot finish forcing a new cluster: {error}") from error
+            raise StartError(str(error)) from error
     _begin_log(storage, [], log)
     if not identity.origin.is_settled:  # a log that begins with a snapshot shows no first request
         identity.origin = Origin(identity.origin.seed, digest(rng.randbytes(8)), is_settled=True)
