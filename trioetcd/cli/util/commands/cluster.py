@@ -1,17 +1,15 @@
-"""cluster init, add, install: a secured cluster under systemd, from one folder for each machine."""
+"""cluster init, add: a secured cluster under systemd, from one folder for each machine."""
 
 from collections.abc import Sequence
 from pathlib import Path
 
-from trioetcd.cli.errors import CommandFailed, Misused
+from trioetcd.cli.errors import Misused
 from trioetcd.cli.pflag import Flag
 from trioetcd.cli.util.cluster import contents, directory, settings
 from trioetcd.cli.util.cluster.machines import Machine, check_name, parse_machines
 from trioetcd.cli.util.command import Command, Invocation
-from trioetcd.cli.util.commands.program import executable
+from trioetcd.cli.util.commands import install
 from trioetcd.cli.util.interrupts import unwinding_on_signals
-from trioetcd.wire.support import portability
-from trioetcd.wire.support.portability import os_files
 
 
 def init(invocation: Invocation) -> None:
@@ -57,26 +55,6 @@ def _next_steps(home: Path, machines: Sequence[Machine]) -> str:
     )
 
 
-def install(invocation: Invocation) -> None:
-    from trioetcd.cli.util.cluster.installation import Host, Installation, read_folder
-
-    path = Path(invocation.only_argument("cluster install requires this machine's folder"))
-    if portability.NAME != "linux" or not os_files.is_root():
-        raise CommandFailed("cluster install has to run as root, on Linux with systemd")
-    host, program = Host(), executable()
-    folder = read_folder(host, path, program)
-    installation = Installation(host, folder, program)
-    with unwinding_on_signals():
-        installation.install(is_behind_nat=invocation.parsed.is_on("behind-nat"))
-    invocation.print(f"installed {folder.name}, with its settings in {settings.CONFIGURATION}\n")
-    if invocation.parsed.is_on("no-start"):
-        invocation.print("it starts with `systemctl start trioetcd`, or at the next boot\n")
-        return
-    installation.start()
-    serves = "has joined the cluster" if folder.joins else "serves once a majority is installed"
-    invocation.print(f"{folder.name} {serves}\n")
-
-
 COMMANDS = [
     Command(
         ("cluster", "init"),
@@ -100,14 +78,5 @@ COMMANDS = [
         add,
         "<name>=<address> ...",
     ),
-    Command(
-        ("cluster", "install"),
-        "Installs a machine's folder on this machine, and starts its member under systemd",
-        install,
-        "<folder>",
-        flags={
-            "no-start": Flag(False, "Enable the service, but do not start it"),
-            "behind-nat": Flag(False, "Accept a member's address that this machine does not have"),
-        },
-    ),
+    install.COMMAND,
 ]
