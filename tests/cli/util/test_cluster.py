@@ -2,6 +2,7 @@
 
 import errno
 import os
+import shutil
 import stat
 from itertools import count
 from pathlib import Path
@@ -205,11 +206,20 @@ def test_a_replacement_sets_every_earlier_file_aside(run, prod):
     earlier = set()
     for _ in range(2):
         earlier |= set(tree(prod).values())
-        assert "take the place" in run("cluster", "add", "infra3=10.0.0.13").out
+        assert "take the place" in run("cluster", "add", "--replace", "infra3=10.0.0.13").out
     assert earlier <= set(tree(prod).values())
     assert not (prod / "machines/infra3/notes").exists()
     assert config(prod / "machines/infra3").node.replace
     assert "10.0.0.3:" not in (prod / "profiles.yaml").read_text()
+
+
+def test_a_mistaken_replacement_is_undone_by_copying_back_what_was_set_aside(run, prod):
+    before = tree(prod)
+    assert run("cluster", "add", "--replace", "infra3=10.0.0.4").status == 0
+    [aside] = (prod / "set-aside").iterdir()
+    shutil.copytree(aside, prod, dirs_exist_ok=True)
+    shutil.rmtree(aside.parent)
+    assert tree(prod) == before
 
 
 @pytest.mark.parametrize(
@@ -219,12 +229,16 @@ def test_a_replacement_sets_every_earlier_file_aside(run, prod):
         ("infra4=10.0.0.3", "infra3=10.0.0.3 and infra4=10.0.0.3 have the same address"),
         ("app=10.0.0.4", "certificate of a client"),
         ("", "requires a machine"),
+        ("infra3=10.0.0.4", "already has infra3=10.0.0.3: choose another name"),
+        ("infra3=10.0.0.3", "add --replace"),
+        ("infra4=10.0.0.4 infra3=10.0.0.5", "add --replace"),
+        ("--replace infra4=10.0.0.4", "no machine named infra4"),
     ],
 )
 def test_add_refuses_a_conflict(run, prod, machine, cause):
     assert run("certs", "client", "app").status == 0
     before = tree(prod)
-    assert cause in run("cluster", "add", machine).err
+    assert cause in run("cluster", "add", *machine.split()).err
     assert tree(prod) == before
 
 
@@ -238,7 +252,7 @@ def test_add_needs_the_clusters_directory_for_itself(run, prod, monkeypatch):
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize("command", ["init other a=h", "add infra3=10.0.0.13"])
+@pytest.mark.parametrize("command", ["init other a=h", "add --replace infra3=10.0.0.13"])
 def test_a_failed_system_call_leaves_everything_as_it_was(run, prod, command):
     before = tree(prod)
     for position in count(step=3):

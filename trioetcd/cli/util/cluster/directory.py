@@ -58,8 +58,8 @@ def create(directory: Path, machines: Sequence[Machine], shared_settings: str) -
         undo.pop_all()
 
 
-def add(directory: Path, added: Sequence[Machine]) -> tuple[list[Machine], Path]:
-    """Write the folders of further or replacing machines.
+def add(directory: Path, added: Sequence[Machine], *, replaces: bool) -> tuple[list[Machine], Path]:
+    """Write the folders of further machines, or with `replaces`, of machines with existing names.
 
     Returns the machines that are replaced, and the folder with the earlier versions of all files.
     Raises CommandFailed, OSError.
@@ -76,8 +76,9 @@ def add(directory: Path, added: Sequence[Machine]) -> tuple[list[Machine], Path]
         check_together(cluster.machines)
         files: Files = {}
         for machine in added:
+            _check_intent(machine, known.get(machine.name), replaces=replaces)
             _check_no_client(directory, machine.name)
-            start = settings.joining(machine, cluster.machines, replaces=machine.name in known)
+            start = settings.joining(machine, cluster.machines, replaces=replaces)
             try:
                 files |= contents.machine_files(cluster, machine, start, now)
             except UnusableCertificate as error:
@@ -109,6 +110,20 @@ def _read_cluster(directory: Path) -> Cluster:
     settings.parse_settings(shared, contents.SHARED_SETTINGS)
     authorities = {folder: authority(directory / folder) for folder in (CLIENT_CERTS, PEER_CERTS)}
     return Cluster(name, machines, authorities, (directory / ROOT_PASSWORD).read_bytes(), shared)
+
+
+def _check_intent(machine: Machine, namesake: Machine | None, *, replaces: bool) -> None:
+    """A mistyped name must neither remove a member nor add a voter."""
+    if namesake and not replaces:
+        raise CommandFailed(
+            f"the cluster already has {namesake}: choose another name for a further member, or "
+            "add --replace if the new machine is to take that member's place"
+        )
+    if replaces and not namesake:
+        raise CommandFailed(
+            f"the cluster has no machine named {machine.name}: give a name from {DESCRIPTION}, or "
+            "leave out --replace for a further member"
+        )
 
 
 def _check_no_client(directory: Path, name: str) -> None:

@@ -37,7 +37,9 @@ def add(invocation: Invocation) -> None:
     if not (machines := parse_machines(invocation.arguments)):
         raise Misused("cluster add requires a machine, as in `infra4=10.0.0.4`")
     with unwinding_on_signals():
-        replaced, aside = directory.add(Path.cwd(), machines)
+        replaced, aside = directory.add(
+            Path.cwd(), machines, replaces=invocation.parsed.is_on("replace")
+        )
     for old in replaced:
         invocation.print(
             f"the new {old.name} will take the place of the member at {old.host}, whose files are "
@@ -77,6 +79,7 @@ COMMANDS = [
         "Writes the folder of a further or a replacing machine, in a cluster's directory",
         add,
         "<name>=<address> ...",
+        flags={"replace": Flag(False, "The machine takes the place of the member of this name")},
     ),
     install.COMMAND,
 ]
