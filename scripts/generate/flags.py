@@ -21,7 +21,7 @@ from trioetcd.cli.command import Catalog, Command  # noqa: E402
 from trioetcd.cli.console import ABORTED  # noqa: E402
 from trioetcd.cli.ctl import command as ctl  # noqa: E402
 from trioetcd.cli.ctl.flags import GLOBAL  # noqa: E402
-from trioetcd.cli.errors import Exit  # noqa: E402
+from trioetcd.cli.errors import REPLACEMENT_REFUSED_STATUS, Exit  # noqa: E402
 from trioetcd.cli.proxies.gateway import FLAGS as GATEWAY_FLAGS  # noqa: E402
 from trioetcd.cli.proxies.grpc_proxy_flags import FLAGS as PROXY_FLAGS  # noqa: E402
 from trioetcd.cli.serve.main import FATAL, MISUSED  # noqa: E402
@@ -129,6 +129,10 @@ it has written no snapshot.
 the member cannot start or fails later. A running member that is removed from its cluster exits with
 status 0. After SIGTERM or SIGINT, the member shuts down and then dies of that signal, as etcd does.
 A shell reports that as 143 or 130. As process 1 of a container, it exits with status 0 instead.
+
+`serve` exits with status {REPLACEMENT_REFUSED_STATUS} if the member that it would
+[replace](membership.md#how-a-member-joins) is running. Do not restart it automatically after that
+status, because it would remove that member at its next stop.
 
 `gateway` and `grpc-proxy` exit with status 0 after SIGTERM or SIGINT, and with 1 after an error.
 """

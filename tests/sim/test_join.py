@@ -19,6 +19,7 @@ from tests.sim.member import FaultyMember
 from trioetcd.actors.backend.buckets import KEY
 from trioetcd.actors.cluster.change_checks import HEALTH_INTERVAL
 from trioetcd.actors.snapshot.actor import Retention
+from trioetcd.server.errors import ReplacementRefused
 from trioetcd.server.node.duties import promotion
 from trioetcd.server.startup import join_request
 from trioetcd.server.startup import start as node_module
@@ -191,6 +192,47 @@ def test_a_member_that_only_the_joining_one_and_its_seed_cannot_reach_is_not_rep
         cluster.network.cut(["new", seed.name], [target.name])
         await trio.sleep(HEALTH_INTERVAL)
         assert "is running" in await outcome(member)
+
+    run_scenario(3, play)
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize(
+    ("changes", "is_final"),
+    [
+        ({}, True),
+        ({"join": (), "founders": {"m1": ("http://m1:2380",)}}, True),
+        ({"join": ("http://m1:1",)}, False),
+        ({"replace": False}, False),
+    ],
+)
+def test_only_the_refusal_to_replace_a_running_member_is_final(changes, is_final):
+    async def play(cluster: Cluster) -> None:
+        member = cluster.add(joining("new", replace=True))
+        member.settings = replace(member.settings, name="m3", **changes)
+        assert await outcome(member)
+        assert isinstance(member.last_error, ReplacementRefused) == is_final
+        assert await roles(cluster) == ["m1", "m2", "m3"]
+
+    founders = {f"m{number}": (f"http://m{number}:2380",) for number in (1, 2, 3)}
+    first = [
+        replace(one, founders=founders, initial_cluster={}, **FAST) for one in simple_settings(3)
+    ]
+    run_cluster(2, play, lambda rng: first)
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("was_leader", [False, True])
+def test_a_machine_that_has_only_just_fallen_silent_is_replaced_at_the_first_start(was_leader):
+    async def play(cluster: Cluster) -> None:
+        await trio.sleep(HEALTH_INTERVAL)
+        leader = await cluster.leader()
+        old = next(one for one in cluster.members if (one is leader) == was_leader)
+        others = [one.name for one in cluster.members if one is not old]
+        member = cluster.add(joining("new", *others, replace=True))
+        member.settings = replace(member.settings, name=old.name)
+        cluster.network.cut([old.name], [*others, "new"])
+        assert await outcome(member) == ""
 
     run_scenario(3, play)
 

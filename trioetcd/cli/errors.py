@@ -5,6 +5,9 @@ Source: etcd pkg/cobrautl/error.go.
 
 from enum import IntEnum
 
+# Of `serve`, after `ReplacementRefused`; EX_CONFIG in sysexits.h.  The unit does not restart it.
+REPLACEMENT_REFUSED_STATUS = 78
+
 
 class Exit(IntEnum):
     """Exit statuses, as etcdctl and etcdutl return them."""

@@ -18,6 +18,13 @@ class StartError(Exception):
     """The member cannot start.  The message explains the cause in one line."""
 
 
+class ReplacementRefused(StartError):
+    """The member that this one would replace is running.
+
+    Only an operator may try again: an automatic attempt would remove that member at its next stop.
+    """
+
+
 @contextmanager
 def as_start_error(prefix: str = "") -> Iterator[None]:
     """Raise the errors of files as StartError; `prefix` precedes those of the operating system."""

@@ -23,6 +23,7 @@ from trioetcd.actors.cluster.initial_cluster import (
 from trioetcd.actors.kernel import ThreadExecutor, describe
 from trioetcd.actors.wal.disk import RealDisk
 from trioetcd.cli import help_pages
+from trioetcd.cli.errors import REPLACEMENT_REFUSED_STATUS
 from trioetcd.cli.log_output import BadOutput, LineLog, open_log
 from trioetcd.cli.serve.mistakes import report_settings, report_usage
 from trioetcd.cli.serve.process import ProcessClock, notify_systemd
@@ -40,7 +41,7 @@ from trioetcd.server.config.root_password import check_may_bootstrap
 from trioetcd.server.config.server import ServerConfig, load
 from trioetcd.server.config.sources import ConfigError, HelpAsked, UsageError, VersionAsked
 from trioetcd.server.discovery.errors import DiscoveryError
-from trioetcd.server.errors import StartError
+from trioetcd.server.errors import ReplacementRefused, StartError
 from trioetcd.server.node.embedded_node import NodeStopped
 from trioetcd.server.node.seams import real_databases
 from trioetcd.server.startup.node_server import serve_node
@@ -126,18 +127,22 @@ def _is_new(settings: NodeSettings, log: LineLog) -> bool:
 def run(config: ServerConfig, log: LineLog, is_new: bool) -> int:
     """Run the member and log the cause of a failure in one line; return the exit status."""
     received: list[signal.Signals] = []
-    failed = False
+    status = 0
     try:
         with log.on_thread() as threaded:
             trio.run(_main, config, threaded, is_new, received, clock=ProcessClock())
+    except* ReplacementRefused as group:
+        status = REPLACEMENT_REFUSED_STATUS
+        why = describe(group).removeprefix("ReplacementRefused: ")
+        log.fatal("failed to start etcd", error=why)
     except* StartError as group:
-        failed = True
+        status = status or FATAL
         log.fatal("failed to start etcd", error=describe(group).removeprefix("StartError: "))
     except* Exception as group:
-        failed = True
+        status = status or FATAL
         log.fatal("member failed", error=describe(group))
-    if failed:
-        return FATAL
+    if status:
+        return status
     return die_by(received[0]) if received else 0
 
 

@@ -5,6 +5,7 @@ attempt starts from the member list, and so continues after an attempt that ende
 The only change of the voters is the removal of one that is down.  `entering.py` has the promotion.
 """
 
+import math
 from collections.abc import AsyncIterator, Callable, Sequence
 from contextlib import AsyncExitStack, asynccontextmanager
 from dataclasses import dataclass, replace
@@ -27,7 +28,7 @@ from trioetcd.client.seams import ClientSeams
 from trioetcd.client.transport.endpoints import Retry
 from trioetcd.server.config.node_settings import NodeSettings
 from trioetcd.server.config.peer_access import PRIVATE_NETWORK
-from trioetcd.server.errors import StartError, as_start_error
+from trioetcd.server.errors import ReplacementRefused, StartError, as_start_error
 from trioetcd.server.healing.identity import Identity
 from trioetcd.server.node.seams import Seams
 from trioetcd.server.peer.direct_calls import PeerReport
@@ -193,6 +194,7 @@ class JoinRequest:
 
         Raises:
             StartError: the cluster refuses, or an obstacle to `--join` has lasted too long.
+            ReplacementRefused: the member that this one would replace is running.
         """
         settings = self._settings
         try:
@@ -265,12 +267,13 @@ class JoinRequest:
         leaving = predecessors(members, self._own, replace=self._settings.replace)
         staying = [member for member in members if member not in leaving]
         asked = [member for member in staying if not member.is_replica]
+        asked_after = trio.current_time() - self._last_progress
         reports = await self._calls.ask_reports(asked, cluster_id)
         if is_replica:
             connected = {peer for report in reports.values() for peer in report.connected or ()}
             leaving += displaced_replicas(staying, connected)
         for member in leaving:
-            await self._require_down(member, reports, cluster_id)
+            await self._require_down(member, reports, cluster_id, asked_after)
         self._require_majority(members, reports)
         is_full = sum(member.is_learner for member in asked) >= self._settings.max_learners
         if is_full and not all(member.is_learner for member in leaving):
@@ -324,19 +327,29 @@ class JoinRequest:
             )
 
     async def _require_down(
-        self, member: Member, reports: dict[Member, PeerReport], cluster_id: int
+        self, member: Member, reports: dict[Member, PeerReport], cluster_id: int, asked_after: float
     ) -> None:
-        """Check that no other member is connected to `member`."""
+        """Check that no other member is connected to `member`.
+
+        Connections to a machine that has just died stay open for a while.  So the refusal is final
+        only if this member had waited longer than that, `asked_after` seconds, before it asked.
+        """
         known = [report.connected for report in reports.values() if report.connected is not None]
         if known:
             is_running = any(member.id in connected for connected in known)
         else:  # etcd does not tell
             is_running = not (await self._calls.ask_reports([member], cluster_id))[member].error
-        if is_running:
-            raise _Obstacle(
-                f"member {_show(member)} is running, and only one that is down can be replaced",
-                self._timeouts.silence,
+        if not is_running:
+            return
+        why = f"member {_show(member)} is running, and only one that is down can be replaced"
+        # With only `--founders`, no voter is at stake, and the member waits for its cluster.
+        may_give_up = self._settings.join or self._settings.replace
+        if may_give_up and asked_after > self._timeouts.silence:
+            raise ReplacementRefused(
+                f"cannot join the cluster: {why}: if you mean that member, stop it, and start this "
+                "one again; otherwise correct --name before this one starts again"
             )
+        raise _Obstacle(why, math.inf)
 
     async def _require_own_urls(self) -> None:
         """Check that one of this member's peer URLs leads to an open port, as its own are."""
