@@ -27,7 +27,9 @@ def wheel(tmp_path_factory: pytest.TempPathFactory) -> Path:
 def test_a_wheel_installs_trioetcd_alone(wheel: Path):
     names = zipfile.ZipFile(wheel).namelist()
     folders = {name.split("/")[0] for name in names}
-    assert {folder for folder in folders if not folder.endswith(".dist-info")} == {"trioetcd"}
+    assert {folder for folder in folders if not folder.endswith((".dist-info", ".data"))} == {
+        "trioetcd"
+    }
 
 
 def test_a_wheel_has_every_module(wheel: Path):
@@ -54,12 +56,27 @@ def test_a_wheel_has_the_pages_for_users_and_nothing_else_of_the_manual(wheel: P
     assert shipped == {page.relative_to(ROOT).as_posix(): page.read_bytes() for page in pages}
 
 
-def test_an_installed_wheel_shows_each_page_and_section_that_is_named(wheel: Path, tmp_path: Path):
-    """Without the dependencies, since the command needs none of them."""
-    venv.create(tmp_path / "venv", symlinks=True)
-    programs = tmp_path / "venv/bin"
+@pytest.fixture(scope="module")
+def programs(wheel: Path, tmp_path_factory: pytest.TempPathFactory) -> Path:
+    """The `bin` of an environment with the wheel, but without the dependencies."""
+    programs = tmp_path_factory.mktemp("venv") / "bin"
+    venv.create(programs.parent, symlinks=True)
     install = [sys.executable, "-m", "uv", "pip", "install", "-q", "--no-deps", "--no-cache"]
     subprocess.run([*install, "-p", programs / "python", wheel], check=True)
+    return programs
+
+
+def test_an_installed_wheel_has_the_changelog_and_the_alert_rules(programs: Path):
+    shipped = (programs.parent / "share/trioetcd").iterdir()
+    originals = (ROOT / "CHANGELOG.md", *ROOT.glob("deploy/monitoring/*alerts.yaml"))
+    assert {one.name: one.read_bytes() for one in shipped} == {
+        one.name: one.read_bytes() for one in originals
+    }
+
+
+def test_an_installed_wheel_shows_each_page_and_section_that_is_named(
+    programs: Path, tmp_path: Path
+):
     named = references()
     assert len(named) > 25
     for page, title in sorted(named):

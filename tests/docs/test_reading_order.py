@@ -10,7 +10,18 @@ from tests.architecture.source import ROOT
 from tests.docs.blocks import chapters
 from tests.prerequisites import require_program
 
-NEEDED = ("actors", "docs", "scripts", "trioetcd", "wire", "LICENSE", "README.md", "pyproject.toml")
+NEEDED = (
+    "actors",
+    "docs",
+    "scripts",
+    "trioetcd",
+    "wire",
+    "deploy",
+    "CHANGELOG.md",
+    "LICENSE",
+    "README.md",
+    "pyproject.toml",
+)
 CHECK = ". .venv/bin/activate && python -c 'import ssl' && trioetcd ctl version"
 
 
