@@ -32,6 +32,7 @@ from trioetcd.server.config.root_password import ALLOW_OPEN
 from trioetcd.server.config.server import ServerConfig, load
 from trioetcd.server.config.sources import (
     ConfigError,
+    Given,
     HelpAsked,
     UsageError,
     VersionAsked,
@@ -73,7 +74,8 @@ def main(arguments: list[str]) -> int:
             return FATAL
     if config is not None and not arguments and config.listen.is_open_to_network:
         os.environ[ALLOW_OPEN] = os.environ.get(ALLOW_OPEN) or "no"
-    if config is not None and os.geteuid() == 0:
+    # `--check` changes nothing, so it gets no directory, and stays root.
+    if config is not None and os.geteuid() == 0 and not given_flags(command).get("check"):
         try:
             user = prepare(config, command)
         except (NeedsRoot, OSError) as error:
@@ -152,6 +154,10 @@ def member_flags(command: Sequence[str]) -> Sequence[str] | None:
     return None
 
 
+def given_flags(command: Sequence[str]) -> Given:
+    return read_command_line(member_flags(command) or ())
+
+
 def member_config(command: Sequence[str]) -> ServerConfig | None:
     """The configuration of the member that the command starts, if it starts one."""
     flags = member_flags(command)
@@ -203,7 +209,7 @@ def check_listeners(config: ServerConfig) -> None:
 
 def inputs(config: ServerConfig, command: Sequence[str]) -> list[Path]:
     """The existing files that the settings name, such as keys."""
-    config_file = read_command_line(member_flags(command) or ()).get("config-file")
+    config_file = given_flags(command).get("config-file")
     names = [config_file or os.environ.get("ETCD_CONFIG_FILE", ""), *texts_in(config)]
     if config.node.backup_to and parse_location(config.node.backup_to).bucket:
         names += [value for name, value in os.environ.items() if name.startswith("AWS_")]

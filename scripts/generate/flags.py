@@ -50,6 +50,21 @@ SERVE = f"""{MADE}
 Write durations as `300ms`, `5m` or `2h45m`, and separate the items of a list with commas. A boolean
 flag needs no value, so `--auto-tls` is the same as `--auto-tls=true`.
 
+## Check the settings
+
+`trioetcd serve --check` reads the settings, certificates and keys as a start would, and exits. Run
+it as the member's user and with the member's flags and variables, for example with a new release
+before you stop the old one. It exits with status 0 if it finds nothing that would refuse a start.
+Otherwise it prints the reasons on standard error. Warnings, such as that of an expired certificate,
+do not stop a member, so they leave the status at 0.
+
+The check changes nothing, and opens no database, log or port, so the member can keep running. It
+only asks the system whether the user may write to the data directory and the logs. If a missing
+directory is named in `STATE_DIRECTORY` or `LOGS_DIRECTORY`, it counts on systemd to create it. The
+output lists what was not checked, such as the ports, the data and the other members.
+
+`--check` has no variable, and no key in the configuration file.
+
 ## Flags, variables and the configuration file
 
 If you give `--config-file` or `ETCD_CONFIG_FILE`, the member takes its settings from that file, and
@@ -126,7 +141,8 @@ Some commands also report their result in the status:
 it has written no snapshot.
 
 `serve` exits with status {MISUSED} if it cannot parse its command line, and with status {FATAL} if
-the member cannot start or fails later. A running member that is removed from its cluster exits with
+the member cannot start, fails later, or does not pass [`--check`](serve.md#check-the-settings).
+A running member that is removed from its cluster exits with
 status 0. After SIGTERM or SIGINT, the member shuts down and then dies of that signal, as etcd does.
 A shell reports that as 143 or 130. As process 1 of a container, it exits with status 0 instead.
 
@@ -206,7 +222,9 @@ def serve_page() -> str:
         rows = [
             (f"`--{flag.name}`", f"`{variable(flag.name)}`", code(default(flag)), meaning(flag))
             for flag in FLAGS
-            if flag.section == section and has_effect(flag) and flag.name != "version"
+            if flag.section == section
+            and has_effect(flag)
+            and flag.name not in ("check", "version")
         ]
         if rows:
             head = ("Flag", "Variable", "Default", "Description")

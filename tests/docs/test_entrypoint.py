@@ -60,6 +60,11 @@ def test_defaults_apply_only_to_what_is_not_configured(home):
     assert start(home, **own) == {"log": "", "uid": str(USER), "flags": "", **own}
 
 
+def test_a_check_gets_no_data_directory(home):
+    assert start(home, "--check", "--data-dir=new")["uid"] == "0"
+    assert not (home / "new").exists()
+
+
 TLS = {"ETCD_AUTO_TLS": "true", "ETCD_ADVERTISE_CLIENT_URLS": "https://a:1"}
 CERTIFICATES = {**TLS, "ETCD_TRUSTED_CA_FILE": "ca.pem"}
 

@@ -18,7 +18,7 @@ SETTINGS = [
     if is_dataclass(kind) and kind.__module__ == module.__name__
 ]
 # These end the command, accept only one value, or are reported as having no effect.
-NOT_SETTINGS = {"version", "config-file", "enable-v2", "discovery-fallback", "logger"}
+NOT_SETTINGS = {"check", "version", "config-file", "enable-v2", "discovery-fallback", "logger"}
 NOT_SETTINGS |= {*checks.REFUSED, *checks.NO_EFFECT}
 # Turns on the features whose flags otherwise do not count.
 USUAL = {

@@ -15,11 +15,7 @@ from pathlib import Path
 
 import trio
 
-from trioetcd.actors.cluster.initial_cluster import (
-    BadInitialCluster,
-    check_bootstrap,
-    check_initial_members,
-)
+from trioetcd.actors.cluster.initial_cluster import BadInitialCluster
 from trioetcd.actors.kernel import ThreadExecutor, describe
 from trioetcd.actors.wal.disk import RealDisk
 from trioetcd.cli import help_pages
@@ -28,8 +24,10 @@ from trioetcd.cli.log_output import BadOutput, LineLog, open_log
 from trioetcd.cli.serve.mistakes import report_settings, report_usage
 from trioetcd.cli.serve.process import ProcessClock, notify_systemd
 from trioetcd.cli.serve.startup import (
-    BadDataDir,
+    REFUSALS,
     check_data_dir,
+    check_initial_cluster,
+    check_new_member,
     log_command_line,
     log_settings,
 )
@@ -37,9 +35,14 @@ from trioetcd.cli.standard_streams import say
 from trioetcd.cli.text_lines import read_configuration
 from trioetcd.cli.version import version_text
 from trioetcd.server.config.node_settings import NodeSettings
-from trioetcd.server.config.root_password import check_may_bootstrap
 from trioetcd.server.config.server import ServerConfig, load
-from trioetcd.server.config.sources import ConfigError, HelpAsked, UsageError, VersionAsked
+from trioetcd.server.config.sources import (
+    ConfigError,
+    HelpAsked,
+    UsageError,
+    VersionAsked,
+    read_command_line,
+)
 from trioetcd.server.discovery.errors import DiscoveryError
 from trioetcd.server.errors import ReplacementRefused, StartError
 from trioetcd.server.node.embedded_node import NodeStopped
@@ -47,7 +50,7 @@ from trioetcd.server.node.seams import real_databases
 from trioetcd.server.startup.node_server import serve_node
 from trioetcd.server.startup.start import may_start_again
 from trioetcd.server.storage.data_directory import DataDirectory
-from trioetcd.wire.net.dns import SystemNameService, resolve_blocking
+from trioetcd.wire.net.dns import SystemNameService
 from trioetcd.wire.net.network import RealNetwork
 from trioetcd.wire.support.portability import os_files
 from trioetcd.wire.support.process_one import exit_at_once
@@ -71,9 +74,11 @@ WORDS = {signal.SIGTERM: "terminated", signal.SIGINT: "interrupt"}  # Go's names
 
 def serve(arguments: Sequence[str], program: str = "trioetcd serve") -> int:
     """Run a member until a signal; return the exit status, or die of that signal as etcd does."""
+    only_checks = False
     try:
+        only_checks = read_command_line(arguments).get("check")
         config = load(arguments, os.environ, read_configuration)
-        log = open_log(config.log, json_on_terminal=program == "etcd")
+        log = None if only_checks else open_log(config.log, json_on_terminal=program == "etcd")
     except HelpAsked:
         say(help_pages.page(["serve"], program))
         return 0
@@ -84,36 +89,28 @@ def serve(arguments: Sequence[str], program: str = "trioetcd serve") -> int:
         report_usage(error, arguments, program)
         return MISUSED
     except (ConfigError, BadOutput) as error:
-        report_settings(error, arguments, program)
+        report_settings(error, arguments, program, as_text=only_checks)
         return FATAL
     try:
         os_files.check_data_directory_support()
     except OSError as error:
         sys.stderr.write(f"Error: {error}\n")
         return FATAL
+    if log is None:
+        from trioetcd.cli.serve.check import check  # loads the whole client
+
+        return 0 if check(config) else FATAL
     log_command_line(config, log, arguments)
     try:
         check_data_dir(config.node.data_dir or Path(), log)
         is_new = _is_new(config.node, log)
         if is_new:
-            check_may_bootstrap(config.node, os.environ)
-        searches = config.node._adds_itself or config.cluster.discovery.is_enabled
-        if is_new and not searches:
-            check_initial_cluster(config)
-    except (ConfigError, BadInitialCluster, BadDataDir, StartError) as error:
+            check_new_member(config)
+    except REFUSALS as error:
         log.fatal("failed to start etcd", error=str(error))
         return FATAL
     log_settings(config, log, is_new)
     return run(config, log, is_new)
-
-
-def check_initial_cluster(config: ServerConfig) -> None:
-    """Raises BadInitialCluster."""
-    node = config.node
-    if node.joins or config.cluster.discovery.is_enabled:
-        check_initial_members(node.initial_cluster, node.name)
-    else:
-        check_bootstrap(node.initial_cluster, node.name, node.peer_urls, resolve_blocking)
 
 
 def _is_new(settings: NodeSettings, log: LineLog) -> bool:

@@ -20,14 +20,16 @@ def report_usage(error: UsageError, arguments: Sequence[str], program: str) -> N
     sys.stderr.write(printable(f"{text}\n{value_hints.PREFIX}{hint}\n" if hint else text))
 
 
-def report_settings(error: Exception, arguments: Sequence[str], program: str) -> None:
-    """Report a wrong setting: in etcd's line of JSON, or as text where the log would be text."""
+def report_settings(
+    error: Exception, arguments: Sequence[str], program: str, *, as_text: bool = False
+) -> None:
+    """Report a wrong setting: in etcd's line of JSON, or as text on request or on a terminal."""
     hint = (
         _stray_word_hint(error.word, arguments, program)
         if isinstance(error, StrayWord)
         else hint_of(error)
     )
-    if sys.stderr.isatty() and program != "etcd":
+    if as_text or (sys.stderr.isatty() and program != "etcd"):
         text = value_hints.with_hint(f"Error: failed to verify flags: {error}", hint)
         sys.stderr.write(f"{printable(text)}\n")
     else:

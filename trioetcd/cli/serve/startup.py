@@ -1,17 +1,27 @@
-"""What `serve` does before it starts the member: logs its settings, and checks its data directory.
+"""What `serve` does before it starts the member: logs its settings, and makes the first checks.
 
 Source: etcd server/embed/etcd.go (print), server/etcdmain/etcd.go (identifyDataDirOrDie).
 """
 
+import os
 from collections.abc import Sequence
 from pathlib import Path
 from platform import python_implementation, python_version
 
-from trioetcd.actors.cluster.initial_cluster import format_initial_cluster
+from trioetcd.actors.cluster.initial_cluster import (
+    BadInitialCluster,
+    check_bootstrap,
+    check_initial_members,
+    format_initial_cluster,
+)
 from trioetcd.actors.mvcc.checks import DEFAULT_QUOTA_BYTES
 from trioetcd.cli.log_output import LineLog
+from trioetcd.server.config.root_password import check_may_bootstrap
 from trioetcd.server.config.server import ServerConfig
+from trioetcd.server.config.sources import ConfigError
+from trioetcd.server.errors import StartError
 from trioetcd.wire.go import show_duration
+from trioetcd.wire.net.dns import resolve_blocking
 from trioetcd.wire.net.network import reason
 from trioetcd.wire.support.log import Log, without_secrets
 from trioetcd.wire.version import RELEASE
@@ -20,6 +30,10 @@ from trioetcd.wire.version import RELEASE
 def log_command_line(config: ServerConfig, log: LineLog, arguments: Sequence[str]) -> None:
     """Log how the member was started, and warnings about that."""
     log.info("Running: ", args=["trioetcd", "serve", *without_secrets(arguments)])
+    log_remarks(config, log)
+
+
+def log_remarks(config: ServerConfig, log: Log) -> None:
     for remark in config.remarks:
         write = log.warning if remark.is_warning else log.info
         write(remark.message, **remark.fields)
@@ -75,6 +89,25 @@ def _fields(config: ServerConfig, is_new: bool) -> dict[str, object]:
     }
 
 
+# -- The settings that count only for a member without data
+
+
+def check_new_member(config: ServerConfig) -> None:
+    """Raises ConfigError, BadInitialCluster."""
+    check_may_bootstrap(config.node, os.environ)
+    if not (config.node._adds_itself or config.cluster.discovery.is_enabled):
+        check_initial_cluster(config)
+
+
+def check_initial_cluster(config: ServerConfig) -> None:
+    """Raises BadInitialCluster."""
+    node = config.node
+    if node.joins or config.cluster.discovery.is_enabled:
+        check_initial_members(node.initial_cluster, node.name)
+    else:
+        check_bootstrap(node.initial_cluster, node.name, node.peer_urls, resolve_blocking)
+
+
 # -- The data directory, before anything in it is opened
 
 EXPECTED = ("member", "fixtures")  # the member's data, and certificates of --auto-tls
@@ -83,6 +116,9 @@ KEPT = ("member.etcd", "member.trioetcd")  # what `util migrate --in-place` leav
 
 class BadDataDir(Exception):
     """The data directory is not a directory, or cannot be read."""
+
+
+REFUSALS = ConfigError, BadInitialCluster, BadDataDir, StartError
 
 
 def check_data_dir(directory: Path, log: Log) -> None:

@@ -92,7 +92,7 @@ SECTIONS: Mapping[tuple[str, ...], Mapping[str, str]] = {
 }
 _IN_SECTIONS = frozenset(name for keys in SECTIONS.values() for name in keys.values())
 # etcd's sample file has `discovery-fallback: 'proxy'`, which etcd itself ignores.
-_NOT_IN_FILES = {"config-file", "version", "discovery-fallback"}
+_NOT_IN_FILES = {"config-file", "check", "version", "discovery-fallback"}
 NO_KEYS = _IN_SECTIONS | _NOT_IN_FILES | {flag.name for flag in ANCIENT}
 _TOP_KEYS = (BY_NAME.keys() - _IN_SECTIONS) | {section[0] for section in SECTIONS}
 _NUMBERS = (parse_int, parse_uint, parse_uint32)

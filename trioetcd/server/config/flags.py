@@ -144,6 +144,7 @@ MEMBER = section(
         "",
         "Path to a configuration file; other flags and variables are then ignored.",
     ),
+    switch("check", False, "Say why a start would refuse, change nothing, and exit."),
     switch("version", False, "Print the version and exit."),
 )
 

@@ -132,7 +132,7 @@ def _overridden(
     path: str, values: Mapping[str, Any], environment: Mapping[str, str]
 ) -> list[Remark]:
     """A warning that names the flags and variables that a configuration file overrides."""
-    flags = BY_NAME.keys() - {"config-file", FILE_FLAG}
+    flags = BY_NAME.keys() - {"config-file", "check", FILE_FLAG}
     names = set(map(variable, flags))
     ignored = [f"--{name}" for name in values if name in flags]
     ignored += [name for name, text in sorted(environment.items()) if text and name in names]

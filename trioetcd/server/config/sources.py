@@ -16,7 +16,9 @@ from trioetcd.wire.go import BadValue, parse_bool
 from trioetcd.wire.support.hints import hinted
 
 ROOT_PASSWORD = "ETCD_ROOT_PASSWORD"
-NOT_FLAGS = frozenset({"ETCD_UNSUPPORTED_ARCH", "ETCD_VERSION", "ETCD_CONFIG_FILE", ROOT_PASSWORD})
+NOT_FLAGS = frozenset(
+    {"ETCD_UNSUPPORTED_ARCH", "ETCD_CHECK", "ETCD_VERSION", "ETCD_CONFIG_FILE", ROOT_PASSWORD}
+)
 
 
 class UsageError(Exception):

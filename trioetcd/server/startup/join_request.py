@@ -116,6 +116,12 @@ def _with_login(access: _Access, settings: NodeSettings) -> _Access:
     return replace(access, user=user, password=password) if password else access
 
 
+async def check_join_settings(settings: NodeSettings, seams: Seams) -> None:
+    """Raise StartError if the URLs or the TLS files of `--join` are unusable, without a call."""
+    async with _at_client_urls(settings).open_client(seams):
+        pass
+
+
 async def ask_at_join(settings: NodeSettings, seams: Seams) -> Response:
     """Ask for the member list at the client URLs of `--join`."""
     try:

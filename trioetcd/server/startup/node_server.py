@@ -96,8 +96,8 @@ async def serve_node(
     Raises:
         StartError: a port is in use, a certificate is unreadable, or the storage is not usable.
     """
-    listen, tls, settings = config.listen, _read_certificates(config, log), _with_tokens(config)
-    _check_certificates(config, log, is_new=is_new)
+    tls = read_certificates(config, log, is_new=is_new, may_write=True)
+    listen, settings = config.listen, with_tokens(config)
     network = RealNetwork(listen.reuse_port, reuse_address=True)
     hooks = StartupHooks(built=spare_collector)
     origins = Origins(config.http.cors)
@@ -262,7 +262,8 @@ def _client_answers(config: ServerConfig, node: RunningNode) -> tuple[Answers, A
     return at_client_urls, only_http
 
 
-def _with_tokens(config: ServerConfig) -> NodeSettings:
+def with_tokens(config: ServerConfig) -> NodeSettings:
+    """The member's settings, with the keys that `--auth-token` names.  Raises StartError."""
     try:
         tokens = token_settings(config.auth.token, config.auth.token_ttl)
     except BadTokenOptions as error:
@@ -298,10 +299,15 @@ async def _announce(
     ready()
 
 
-def _read_certificates(config: ServerConfig, log: Log) -> _Certificates:
-    """Load the member's certificates, or make them for `--auto-tls`.  Raises StartError."""
+def read_certificates(
+    config: ServerConfig, log: Log, *, is_new: bool, may_write: bool
+) -> _Certificates:
+    """Load and check the member's certificates.  Raises StartError.
+
+    Those of `--auto-tls` are made with `may_write`, and are otherwise left out.
+    """
     listen = config.listen
-    root = config.node.data_dir or Path()
+    root = (config.node.data_dir or Path()) if may_write else None
     deprecations = DeprecationLog(log)
     for_clients = _server_tls(
         listen.client_tls, listen.client_auto_tls, root, "client", listen, log, deprecations
@@ -310,6 +316,7 @@ def _read_certificates(config: ServerConfig, log: Log) -> _Certificates:
         listen.peer_tls, listen.peer_auto_tls, root, "peer", listen, log, deprecations
     )
     dialing = _peer_dialing_tls(listen, for_peers, log, deprecations)
+    _check_certificates(config, log, is_new=is_new)
     return _Certificates(for_clients, PeerTLS(for_peers, dialing))
 
 
@@ -333,14 +340,17 @@ def _peer_dialing_tls(
 def _server_tls(
     settings: TLSSettings,
     auto: bool,
-    root: Path,
+    root: Path | None,
     kind: str,
     listen: ListenSettings,
     log: Log,
     deprecations: DeprecationLog,
 ) -> ServerTLS | None:
-    """None if no certificate is configured; no URL is https then."""
-    if auto and not settings.cert_file:
+    """None if no certificate is configured; no URL is https then.
+
+    `root` is the data directory, in which `auto` makes a certificate unless it is None.
+    """
+    if auto and root and not settings.cert_file:
         urls = listen.client_urls if kind == "client" else listen.peer_urls
         hosts = [parse_url(url).host or "0.0.0.0" for url in urls]
         # Imported on demand: slow to load and rarely used.
@@ -351,10 +361,12 @@ def _server_tls(
             root / "fixtures" / kind, hosts, listen.certificate_years, now
         )
         settings = replace(settings, cert_file=certificate, key_file=key)
-    if not settings.cert_file:
-        return None
     try:
-        return ServerTLS(settings, log, deprecations)
+        if settings.cert_file:
+            return ServerTLS(settings, log, deprecations)
+        if auto and settings.trusted_ca_file:  # reads the port's other files without a certificate
+            ClientTLS(replace(settings, client_cert_file="", client_key_file=""), log)
+        return None
     except TLSError as error:
         raise StartError(str(error)) from error
 

@@ -28,7 +28,8 @@ def check_can_start(situation: Situation, seams: Seams) -> None:
     with as_start_error("cannot join the cluster: "):
         if situation.state.condition is Condition.EMPTY:
             _check_storage(situation.settings, situation.directory)
-        _check_files(situation.settings, seams)
+        check_token_keys(situation.settings)
+        check_audit_log(situation.settings, seams)
 
 
 def _check_storage(settings: NodeSettings, directory: DataDirectory) -> None:
@@ -87,16 +88,15 @@ def _try_log_directory(disk: Disk, wal: str) -> None:
     disk.sync_directory(os.path.dirname(wal) or ".")
 
 
-def _check_files(settings: NodeSettings, seams: Seams) -> None:
-    """Open the other files that the settings name."""
+def check_token_keys(settings: NodeSettings) -> None:
+    """Raises StartError if the keys of JSON Web Tokens are unusable."""
     if isinstance(settings.tokens, JWTSettings):
         from trioetcd.actors.auth.jwt_tokens import JWTTokens  # slow to load, and rarely used
 
         try:
-            JWTTokens(settings.tokens, seams.unix_seconds)
+            JWTTokens(settings.tokens, unix_seconds=lambda: 0.0)  # it issues no token
         except BadTokenOptions as error:
             raise StartError(str(error)) from error
-    check_audit_log(settings, seams)
 
 
 def check_audit_log(settings: NodeSettings, seams: Seams) -> None:

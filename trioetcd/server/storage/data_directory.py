@@ -32,7 +32,7 @@ from trioetcd.wire.replica_ids import is_replica_id
 from trioetcd.wire.support.crc import crc_fault
 from trioetcd.wire.support.log import Log, NullLog
 
-_NO_ACCESS = "cannot access data directory: "
+NO_ACCESS = "cannot access data directory: "
 
 
 @dataclass(frozen=True)
@@ -100,20 +100,25 @@ class DataDirectory:
         Raises StartError, also if the directory is not ours, or not complete.
         """
         paths, disk = self.paths, self.disk
-        with as_start_error(_NO_ACCESS):
+        with as_start_error(NO_ACCESS):
             self.cleanup.refuse_unfinished()
-            if self.has_foreign_database():
-                raise StartError(
-                    f"{paths.snap}/db is a database of etcd itself: convert etcd's directory with "
-                    f"`{migration_of(paths.root, paths.wal)}`; if the file is a snapshot, "
-                    "use `trioetcd util snapshot restore` and a new directory, which gives up all "
-                    "writes that the snapshot lacks"
-                )
+            self.refuse_foreign_database()
             if self._lock is None:
                 for directory in (paths.root, paths.member):
                     disk.mkdir(directory or "/")
                 self._lock = disk.lock(f"{paths.member}/lock")
                 self.cleanup.before_opening()
+
+    def refuse_foreign_database(self) -> None:
+        """Raises StartError, OSError."""
+        paths = self.paths
+        if self.has_foreign_database():
+            raise StartError(
+                f"{paths.snap}/db is a database of etcd itself: convert etcd's directory with "
+                f"`{migration_of(paths.root, paths.wal)}`; if the file is a snapshot, "
+                "use `trioetcd util snapshot restore` and a new directory, which gives up all "
+                "writes that the snapshot lacks"
+            )
 
     def exists(self, path: str) -> bool:
         return os.path.basename(path) in self.disk.list(os.path.dirname(path) or ".")
@@ -161,11 +166,17 @@ class DataDirectory:
 
     def is_empty(self) -> bool:
         """Whether nothing here shows that the member has run before.  Raises StartError."""
-        with as_start_error(_NO_ACCESS):
-            if self.has_log() or any(".snap" in name for name in self.disk.list(self.paths.snap)):
-                return False
-            backend = self.read_backend()
+        with as_start_error(NO_ACCESS):
+            if (is_empty := self.is_empty_by_names()) is not None:
+                return is_empty
+            backend = self.open_backend()
             return not (backend.applied_index or backend.engine.damage)
+
+    def is_empty_by_names(self) -> bool | None:
+        """Like `is_empty`, but open nothing; None if the database decides.  Raises OSError."""
+        if self.has_log() or any(".snap" in name for name in self.disk.list(self.paths.snap)):
+            return False
+        return None if self.has_database() else True
 
     def read_backend(self) -> Backend:
         """The database, or an empty one in memory if there is none."""

@@ -75,3 +75,10 @@ def _is_bound_to_itself(mount: _Mount, parent: _Mount | None) -> bool:
         return False
     covered = parent.root / mount.point.relative_to(parent.point)
     return (mount.device, mount.root) == (parent.device, covered)
+
+
+def is_read_only(path: os.PathLike[str]) -> bool:
+    """Whether the path's file system is mounted read-only.  Raises OSError."""
+    if sys.platform == "win32":
+        return False
+    return bool(os.statvfs(path).f_flag & os.ST_RDONLY)
