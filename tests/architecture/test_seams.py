@@ -160,7 +160,7 @@ ALLOWED: dict[str, dict[str, str]] = {
         "trioetcd/testing/simulation.py": "makes all generators from the seed",
         "trioetcd/process/trio_internals.py": "seeds the scheduler of a simulation",
         "trioetcd/cli/tools/ui/command.py": "the secrets that open the page",
-        "trioetcd/cli/tools/apply/execution.py": "the password of a new user",
+        "trioetcd/cli/tools/apply/execution.py": "a new user's password, an unused lease id",
         "trioetcd/compat/etcd3/endpoints.py": "python-etcd3 begins at a random endpoint",
         "trioetcd/compat/etcd3/sharing.py": "hands a generator in",
         "trioetcd/compat/etcd3/locks.py": "the unique value of a lock's holder",

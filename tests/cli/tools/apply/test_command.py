@@ -146,10 +146,14 @@ async def test_too_many_changes_are_refused_before_any_write(opened, monkeypatch
     async with opened(max_txn_ops=8, max_request_bytes=4000) as (apply, client):
         await client.maintenance.set_quota("n/", max_keys=1)
         before, others = await state(client), "roles: {new: []}\nquotas: {n/: {keys: 99}}\n"
-        for text in (numbered(9), numbered(2, "x" * 2000)):
+        for text, need in (
+            (numbered(9), "9 keys need a --max-txn-ops of 9,"),
+            (numbered(40), "40 keys need a --max-txn-ops of 13,"),
+            (numbered(2, "x" * 2000), "exceeds --max-request-bytes"),
+        ):
             for flag in ("--yes", "--dry-run"):
                 done = await apply(text + others, flag)
-                assert (done.status, "too many changes" in done.err) == (1, True)
+                assert (done.status, need in done.err) == (1, True), done
         monkeypatch.setattr(execution, "MAX_PRUNED_KEYS", 2)
         assert "3 keys or more" in (await apply("prefix: p/\nkeys: {}", "--prune", "-y")).err
         done = await apply(numbered(2), "--yes")
@@ -159,6 +163,19 @@ async def test_too_many_changes_are_refused_before_any_write(opened, monkeypatch
         for count in (8, 16, 24):  # only the changes count
             assert (await apply(numbered(count) + others, "--yes")).status == 0
         assert len(await client.get_prefix("n/")) == 24
+
+
+async def test_a_quota_counts_the_net_effect_of_a_nested_transaction(opened):
+    async with opened(max_txn_ops=24) as (apply, client):
+        await client.maintenance.set_quota("n/", max_keys=299)
+        before = await state(client)
+        done = await apply(numbered(300), "--yes")
+        assert ("limited to 299" in done.err, "nothing was changed" in done.err) == (True, True)
+        assert await state(client) == before
+        assert (await apply(numbered(300) + "quotas: {n/: {keys: 300}}", "--yes")).status == 0
+        renamed = numbered(150).replace("  k", "  a") + "".join(f"  z{n}: 1\n" for n in range(50))
+        assert (await apply(renamed, "--prune", "--yes")).out.endswith("200 created, 300 deleted\n")
+        assert [one.used_keys for one in await client.maintenance.quotas()] == [200]
 
 
 async def test_mistakes_that_only_the_cluster_shows_name_their_lines_too(opened):

@@ -6,16 +6,19 @@ A change of roles or users ends a JSON Web Token.  The session's client then log
 import secrets
 from collections.abc import Sequence
 from contextlib import suppress
+from itertools import batched
 
-from trioetcd.cli.ctl.batches import batches, describe_key, exceeds_limit, send_batch
+from trioetcd.cli.ctl.batches import batches, describe_key, exceeds_limit, run_parallel, send_batch
 from trioetcd.cli.ctl.revisions import keys_at
 from trioetcd.cli.ctl.session import Session, error_text
 from trioetcd.cli.errors import CommandFailed
 from trioetcd.cli.progress import Progress
+from trioetcd.cli.tools.apply import transactions
 from trioetcd.cli.tools.apply.desired import Desired, Limits
 from trioetcd.cli.tools.apply.plan import (
     AddRole,
     AddUser,
+    KeyChange,
     Plan,
     Present,
     SetMembership,
@@ -26,19 +29,25 @@ from trioetcd.cli.tools.apply.plan import (
     is_prunable,
 )
 from trioetcd.cli.tools.quota import quota_calls
-from trioetcd.cli.tools.trial_writes import try_transaction
+from trioetcd.cli.tools.trial_writes import try_transaction, try_writes
 from trioetcd.client.errors import NotApplied
 from trioetcd.client.recipes.queue.protocol.keys import ATTEMPT, CLAIMS
 from trioetcd.client.txn import get
 from trioetcd.client.values import prefix_range
-from trioetcd.wire.errors import EtcdError, PermissionDenied, QuotaExceeded
+from trioetcd.wire.errors import (
+    EtcdError,
+    LeaseNotFound,
+    PermissionDenied,
+    QuotaExceeded,
+    TooManyOperations,
+)
 from trioetcd.wire.pb import etcdserverpb
 
-# The search for keys to prune stops here, far above the 128 operations that servers allow.
+# The search for keys to prune stops here, at about as many keys as fit into a request.
 MAX_PRUNED_KEYS, MAX_PRUNED_BYTES = 10_000, 256 << 20
 PASSWORD_BYTES = 32  # of randomness
 CHANGED_MEANWHILE = "the cluster has changed since the plan was made; run the command again"
-_Compare = etcdserverpb.Compare
+PARALLEL_TRIALS = 8
 
 
 # Reading
@@ -141,8 +150,8 @@ def _note_claim(key: bytes, present: Present) -> None:
 async def tried_transaction(session: Session, plan: Plan) -> etcdserverpb.TxnRequest | None:
     """The transaction of the plan's keys, once the server has shown that it accepts it.
 
-    No call reports a server's limits, so a trial finds out whether the unchanged keys can be
-    guarded too.  They can do without: a write to one of them is as if it came just afterwards.
+    No call reports a server's limits, so trials find the first form that fits.  The unchanged keys
+    can do without guards: a write to one of them is as if it came just afterwards.
 
     Raises:
         CommandFailed: there are too many changes.
@@ -150,37 +159,52 @@ async def tried_transaction(session: Session, plan: Plan) -> etcdserverpb.TxnReq
     """
     if not plan.keys:
         return None
-    request = _transaction(plan)
-    # First with all guards, and then with those of the changed keys only, which come first.
-    for guards in sorted({len(request.compare), len(plan.keys)}, reverse=True):
-        del request.compare[guards:]
-        try:
-            await try_transaction(session, request)
-        except EtcdError as error:
-            if not exceeds_limit(error):
-                raise
-        else:
+    if plan.unchanged:
+        request = transactions.flat(plan.keys, plan.unchanged)
+        if not await _exceeded_limit(session, request):
             return request
-    raise CommandFailed(
-        f"too many changes for one transaction: {len(plan.keys)} keys with {request.ByteSize()} "
-        "bytes exceed the members' --max-txn-ops or --max-request-bytes, which are 128 and 1.5 MiB "
-        "by default; nothing was changed, so apply the change in parts"
+    request = transactions.flat(plan.keys)
+    if not (refusal := await _exceeded_limit(session, request)):
+        return request
+    tree = transactions.nested(plan.keys, missing_lease=secrets.randbits(62) | 1 << 62)
+    if (needed := transactions.operations_needed(tree)) < len(plan.keys):
+        request = tree
+        if not (refusal := await _exceeded_limit(session, tree)):
+            await _try_unnested(session, plan.keys, needed)
+            return tree
+    raise _too_many_changes(len(plan.keys), request, refusal)
+
+
+async def _exceeded_limit(session: Session, request: etcdserverpb.TxnRequest) -> EtcdError | None:
+    """The error of a request that is too large.  Any other refusal is raised."""
+    try:
+        await try_transaction(session, request)
+    except EtcdError as error:
+        if not exceeds_limit(error):
+            raise
+        return error
+    return None
+
+
+def _too_many_changes(
+    count: int, request: etcdserverpb.TxnRequest, refusal: EtcdError
+) -> CommandFailed:
+    if isinstance(refusal, TooManyOperations):
+        needed = transactions.operations_needed(request)
+        need = f"a --max-txn-ops of {needed}, but the members have less"
+    else:
+        need = f"{request.ByteSize()} bytes, which exceeds --max-request-bytes, 1.5 MiB by default"
+    return CommandFailed(
+        f"too many changes for one transaction: {count} keys need {need}; nothing was changed, so "
+        "apply the change in parts"
     )
 
 
-def _transaction(plan: Plan) -> etcdserverpb.TxnRequest:
-    """Attaching a lease changes a key's revision too, so the guards also protect leased keys."""
-    request = etcdserverpb.TxnRequest()
-    for key, old, value in plan.keys:
-        revision = old.mod_revision if old else 0
-        request.compare.add(key=key, target=_Compare.MOD, mod_revision=revision)
-        if value is None:
-            request.success.add(request_delete_range=etcdserverpb.DeleteRangeRequest(key=key))
-        else:
-            request.success.add(request_put=etcdserverpb.PutRequest(key=key, value=value))
-    for kv in plan.unchanged:
-        request.compare.add(key=kv.key, target=_Compare.MOD, mod_revision=kv.mod_revision)
-    return request
+async def _try_unnested(session: Session, changes: list[KeyChange], at_once: int) -> None:
+    """Older releases of etcd do not apply permissions and NOSPACE to nested transactions."""
+    writes = [(one.key, one.value is None) for one in changes]
+    parts = batched(writes, at_once, strict=False)
+    await run_parallel(PARALLEL_TRIALS, parts, lambda part: try_writes(session, part))
 
 
 async def carry_out(session: Session, plan: Plan, keys: etcdserverpb.TxnRequest | None) -> None:
@@ -201,7 +225,9 @@ async def carry_out(session: Session, plan: Plan, keys: etcdserverpb.TxnRequest 
 
 def _interruption(error: EtcdError | CommandFailed, done: int) -> str:
     reason = error.text if isinstance(error, CommandFailed | QuotaExceeded) else error_text(error)
-    if not done and isinstance(error, QuotaExceeded | PermissionDenied | NotApplied):
+    is_too_large = isinstance(error, EtcdError) and exceeds_limit(error)
+    is_refused = is_too_large or isinstance(error, QuotaExceeded | PermissionDenied | NotApplied)
+    if is_refused and not done:
         return f"{reason}; nothing was changed"
     return f"{reason}; the plan may be partly applied, so run the command again to see what is left"
 
@@ -210,7 +236,10 @@ async def _write(session: Session, write: Step | etcdserverpb.TxnRequest) -> boo
     """Returns False if a guard has failed."""
     if isinstance(write, etcdserverpb.TxnRequest):
         path, kind = "/etcdserverpb.KV/Txn", etcdserverpb.TxnResponse
-        return (await session.call(path, write, kind, is_write=True)).succeeded
+        try:
+            return (await session.call(path, write, kind, is_write=True)).succeeded
+        except LeaseNotFound:  # see `transactions.nested`
+            return False
     if isinstance(write, SetQuota):
         await _set_quota(session, write.prefix, write.limits)
     else:
