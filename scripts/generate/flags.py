@@ -107,6 +107,7 @@ STATUSES = {
     "uses this status if its prefix already has keys.",
     Exit.BAD_FEATURE: "The command does not support the value of a flag, such as `--write-out`.",
     Exit.INTERRUPTED: "`snapshot save` has failed, or the server has cancelled a `watch`.",
+    Exit.DIFFERS: "`apply --check` has found a difference. Only trioetcd has this command.",
     Exit.BAD_ARGUMENTS: "An argument is missing or invalid, flags contradict each other, or a "
     "file for TLS is unusable.",
     ABORTED: "A signal has interrupted the prompt for a password.",
@@ -130,7 +131,8 @@ Some commands also report their result in the status:
 | `ctl import --dry-run` | 0 | The file is valid. The import [may be refused](ctl.md#dry-runs). |
 | `ctl apply` | 1 | The plan was declined, was not the expected one, or could not be carried out. |
 | `ctl apply --prune` | 1 | A key that [may be a queue's item](apply.md#pruning) is spared. |
-| `ctl apply` | 3 | The file [has a mistake](apply.md). |
+| `ctl apply` | 3 | A file is missing, is unreadable, or [has a mistake](apply.md). |
+| `ctl apply --check` | 6 | Something [differs](apply.md#checking-for-differences). |
 | `ctl lock` with a command | Any | This is the command's status, or {KILLED} if it was killed. |
 | `util verify`, `util wal dump` | 1 | The member's files are damaged. |
 | `util backup verify` | 1 | The archive is [damaged or outdated](archive.md#what-verify-reports). |

@@ -53,6 +53,7 @@ ALLOWED: dict[str, dict[str, str]] = {
         "trioetcd/cli/util/cluster/directory.py": "a cluster's certificates and settings",
         "trioetcd/cli/util/cluster/installation.py": "a machine's certificates and settings",
         "trioetcd/cli/util/cluster/trial.py": "the owner of the backup's directory",
+        "trioetcd/cli/tools/apply/files.py": "the directories that are applied",
         "trioetcd/cli/tools/export/import_command.py": "a file of keys that is read",
         "trioetcd/cli/standard_streams.py": "the null device",
         "trioetcd/cli/text_lines.py": "configuration files",

@@ -19,6 +19,7 @@ class Exit(IntEnum):
     UNCONFIRMED = 3  # a snapshot was saved, but may not be the cluster's state; etcdctl returns 0
     BAD_FEATURE = 4  # a value that a flag does not accept
     INTERRUPTED = 5
+    DIFFERS = 6  # `apply --check` has found a difference; etcdctl has no such command
     BAD_ARGUMENTS = 128
 
 

@@ -38,6 +38,7 @@ ARGUMENTS = {
         f"DESIRED --yes --prune {READER}",
         f"DESIRED --yes --prune --prune-lookalikes --show-values {ROOT}",
         f"DESIRED --yes {PARTIAL}",
+        f"DESIRED --yes --check {READER}",
     ],
     "undo": [
         f"PREFIX --to REVISION --yes {ROOT}",

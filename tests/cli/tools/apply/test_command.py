@@ -278,6 +278,49 @@ async def test_old_values_are_shown_only_on_a_terminal_or_on_request(is_terminal
     assert ("  +two\n" in printed, "- p/stale\n" in printed) == (True, True)
 
 
+@pytest.mark.parametrize(
+    ("text", "flags", "status"),
+    [
+        ("prefix: p/\nkeys: {same: 1}\nroles: {web: [{key: x, access: write}]}", "", 0),
+        ("prefix: p/\nkeys: {same: 2}", "--yes", 6),
+        ("prefix: p/\nkeys: {same: 2}", "--dry-run -w json", 6),
+        ("prefix: p/\nkeys: {same: 1}", "--prune", 6),
+        ("roles: {web: []}", "", 6),
+        ("users: {ann: []}", "", 6),
+        ("quotas: {p/: {keys: 9}}", "", 6),
+        pytest.param(numbered(300), "", 6, id="too large"),
+        ("prefix: many/\nkeys: {}", "--prune", 6),
+        ("prefix: ids/\nkeys: {}", "--prune", 6),
+        ("prefix: held/\nkeys: {a: 2}", "", 6),
+        ("prefix: held/\nkeys: {a: 1}", "", 0),
+        ("prefix: held/\nkeys: {}", "--prune", 0),
+        ("users: {ann: [wbe]}", "", 3),
+        ("key: {}", "", 3),
+        ("roles: {web: []}", "--expect=0", 1),
+    ],
+)
+async def test_a_check_writes_nothing_and_tells_a_difference_from_a_failure(
+    text, flags, status, opened, monkeypatch
+):
+    monkeypatch.setattr(execution, "MAX_PRUNED_KEYS", 3)
+    async with opened(max_txn_ops=8) as (apply, client):
+        await client.put("held/a", "1", lease_id=(await client.grant_lease(600))[0])
+        for key in ("ids/1234567890123456789", *(f"many/{number}" for number in range(4))):
+            await client.put(key, "1")
+        before = await state(client)
+        done = await apply(text, "--check", *flags.split(), stdin=b"y\n")
+        assert (done.status, await state(client)) == (status, before)
+        assert ("nothing differs" in done.out) == (status == 0)
+
+
+async def test_a_check_prints_the_plan_of_a_dry_run_and_is_quiet_once_it_is_applied(opened):
+    async with opened() as (apply, _):
+        dry = await apply(FILE, "--dry-run")
+        assert await apply(FILE, "--check") == (6, dry.out, "")
+        await apply(FILE, "--yes")
+        assert (await apply(FILE, "--check"))[::2] == (0, "")
+
+
 async def test_a_terminal_gets_a_summary_of_many_keys_but_every_role(opened):
     async with opened(is_terminal=True) as (apply, _):
         done = await apply(numbered(128) + "roles: {web: []}", "--dry-run")

@@ -6,17 +6,21 @@ from dataclasses import dataclass
 
 import pytest
 
-from trioetcd.cli.tools.apply.desired import Limits, read_desired
-from trioetcd.cli.tools.apply.nodes import Mistake
+from trioetcd.cli.errors import CommandFailed
+from trioetcd.cli.tools.apply.desired import File, Limits, read_desired
 from trioetcd.client.recipes.settings_parser import parse_settings
 
 KEYS = "prefix: p/\nkeys:\n"
 SAMPLE = f"{KEYS}  city: Köln\n  motd: |\n    one\n    two\nusers:\n  web: [a]\n"
 
 
+def read(contents: bytes, **options):
+    return read_desired([File("file", contents)], **options)
+
+
 def keys_of(contents: str | bytes) -> dict[str, str]:
     data = contents.encode() if isinstance(contents, str) else contents
-    return {key.decode(): one.data.decode() for key, one in read_desired(data).keys.items()}
+    return {key.decode(): one.data.decode() for key, one in read(data).keys.items()}
 
 
 @pytest.mark.parametrize(
@@ -58,7 +62,7 @@ def test_lists_and_empty_mappings_become_json(typed, stored):
 )
 def test_in_a_list_a_lookalike_of_a_literal_needs_quotes(typed):
     for start, stored in (("-", [typed]), ("- b: &name", [{"b": typed}])):
-        with pytest.raises(Mistake, match=r"^line 4: .*quotes"):
+        with pytest.raises(CommandFailed, match=r"^file, line 4: .*quotes"):
             keys_of(f"{KEYS}  a:\n  {start} {typed}\n")
         for text in (f"'{typed}'", f"!!str {typed}"):
             assert json.loads(keys_of(f"{KEYS}  a:\n  {start} {text}\n")["p/a"]) == stored
@@ -89,7 +93,7 @@ def test_json_keeps_every_character(is_escaped, encoding):
 def test_yaml_needs_an_escape_for_an_unusual_line_break(character):
     escape = f"\\u{ord(character):04X}"
     for line in (f"a: b{character}  c", f'a: "b {character} c"', f"# note{character}  a: 1"):
-        with pytest.raises(Mistake, match=r"^line 3: ") as caught:
+        with pytest.raises(CommandFailed, match=r"^file, line 3: ") as caught:
             keys_of(f"{KEYS}  {line}\n")
         assert escape in str(caught.value)
     assert keys_of(f'{KEYS}  a: "b {escape} c"') == {"p/a": f"b {character} c"}
@@ -152,7 +156,7 @@ def test_the_escapes_of_json_are_joined():
 
 
 def test_roles_and_quotas():
-    desired = read_desired(
+    desired = read(
         b"roles:\n  r:\n  - {queue: q, namespace: n/}\n  - schedule: s\n"
         b"  - {prefix: a/, access: read}\n  - {prefix: a/, access: write}\n"
         b"  - {key: k, access: read}\n  - {key: k, end: m, access: write}\n"
@@ -248,7 +252,7 @@ LONG_NAME = f"  ? {'n' * 20_000}\n  : {{{', '.join(f'k{n}: 1' for n in range(900
     ids=lambda value: ascii(value)[-20:].replace("\\", "/"),
 )
 def test_a_mistake_names_its_line(contents, line, words):
-    with pytest.raises(Mistake, match=f"^line {line}: ") as caught:
+    with pytest.raises(CommandFailed, match=f"^file, line {line}: ") as caught:
         keys_of(contents)
     assert words in str(caught.value)
     assert "hunter2" not in str(caught.value)
@@ -258,6 +262,6 @@ def test_a_mistake_names_its_line(contents, line, words):
     "contents", ["prefix: p\nkeys: {}", "prefix: ''\nkeys: {}", "prefix: p/", KEYS, "users: {}"]
 )
 def test_pruning_needs_keys_and_a_prefix_that_ends_in_a_slash(contents):
-    read_desired(contents.encode())
-    with pytest.raises(Mistake, match="--prune needs"):
-        read_desired(contents.encode(), prunes=True)
+    read(contents.encode())
+    with pytest.raises(CommandFailed, match="--prune needs"):
+        read(contents.encode(), prunes=True)

@@ -5,7 +5,7 @@ from itertools import product
 import pytest
 
 from trioetcd.actors.auth.permissions import with_permission, without_permission
-from trioetcd.cli.tools.apply.desired import Desired, Limits, read_desired
+from trioetcd.cli.tools.apply.desired import Desired, File, Limits, read_desired
 from trioetcd.cli.tools.apply.plan import Present, SetMembership, SetQuota, is_prunable, make_plan
 from trioetcd.client import KeyValue
 from trioetcd.client.auth import Permission
@@ -13,6 +13,10 @@ from trioetcd.wire.pb import authpb
 
 Type = authpb.Permission.Type
 ACCESSES = (None, "read", "write", "readwrite")
+
+
+def read(contents: bytes) -> Desired:
+    return read_desired([File("file", contents)])
 
 
 def stored(key: bytes, value: bytes = b"", revision: int = 2) -> KeyValue:
@@ -47,7 +51,7 @@ def test_any_role_becomes_any_other_and_gains_before_it_loses(other):
         for span, old, new in zip(spans, accesses[:2], accesses[2:], strict=True):
             role, goal = changed(role, span, old), changed(goal, span, new)
         wanted = {(one.key, one.range_end): one.access for one in permissions(goal)}
-        desired = Desired(b"", {}, False, {"r": wanted}, {}, {})
+        desired = Desired(roles={"r": wanted})
         plan = make_plan(desired, Present(roles={"r": permissions(role)}))
         before = rights(role)
         for step in plan.granting:
@@ -64,13 +68,13 @@ def test_any_role_becomes_any_other_and_gains_before_it_loses(other):
 
 def test_a_user_gains_roles_first_and_keeps_root():
     present = Present(role_names={"old", "new"}, users={"u": ["old", "root"]})
-    plan = make_plan(read_desired(b"users: {u: [new]}"), present)
+    plan = make_plan(read(b"users: {u: [new]}"), present)
     assert plan.granting == [SetMembership("u", "new", True)]
     assert plan.revoking == [SetMembership("u", "old", False)]
 
 
 def test_limits_are_raised_before_the_keys_change_and_lowered_afterwards():
-    desired = read_desired(b"quotas: {a: {bytes: 9, keys: 1}, gone: {}, new: {keys: 1}, none: {}}")
+    desired = read(b"quotas: {a: {bytes: 9, keys: 1}, gone: {}, new: {keys: 1}, none: {}}")
     plan = make_plan(desired, Present(quotas={b"a": Limits(5, 5), b"gone": Limits(1)}))
     assert plan.before_keys == [SetQuota(b"a", Limits(9, 5)), SetQuota(b"gone", Limits())]
     assert plan.revoking == [SetQuota(b"a", Limits(9, 1)), SetQuota(b"new", Limits(None, 1))]
@@ -78,7 +82,7 @@ def test_limits_are_raised_before_the_keys_change_and_lowered_afterwards():
 
 def test_the_digest_depends_on_the_changes_alone():
     def digest(text: str, *keys: KeyValue) -> str:
-        desired = read_desired(f"prefix: ''\n{text}".encode())
+        desired = read(f"prefix: ''\n{text}".encode())
         return make_plan(desired, Present({kv.key: kv for kv in keys})).digest()
 
     assert digest("keys: {a: 1, b: 2}", stored(b"a")) == digest(

@@ -1,5 +1,6 @@
-"""apply: makes keys, roles, users' roles and quotas equal to a YAML or JSON file.
+"""apply: makes keys, roles, users' roles and quotas equal to YAML or JSON files.
 
-`desired` reads the file, `plan` compares it with what the cluster has, and `execution` makes the
-calls.  The first two are pure.
+`files` reads the files, `desired` unites what they say, `plan` compares that with what the cluster
+has, `transactions` builds the request for the keys, and `execution` makes the calls.  Only the
+first and the last do I/O.
 """

@@ -1,4 +1,4 @@
-"""apply: shows how a cluster differs from a file, asks, and makes the changes."""
+"""apply: shows how a cluster differs from files, asks, and makes the changes."""
 
 import re
 from base64 import b64encode
@@ -11,11 +11,10 @@ from trioetcd.cli.ctl.session import Session, error_text
 from trioetcd.cli.errors import CommandFailed, Exit, Misused
 from trioetcd.cli.formatting import one_line, unsupported_format
 from trioetcd.cli.pflag import Flag
-from trioetcd.cli.text_lines import CONFIGURATION_BYTES, read_configuration, read_limited
 from trioetcd.cli.tools.apply import execution
 from trioetcd.cli.tools.apply.desired import Desired, read_desired
-from trioetcd.cli.tools.apply.nodes import Mistake, note_on_format
-from trioetcd.cli.tools.apply.plan import Change, KeyChange, Plan, make_plan
+from trioetcd.cli.tools.apply.files import read_files
+from trioetcd.cli.tools.apply.plan import Change, KeyChange, Obstacle, Plan, make_plan
 from trioetcd.cli.tools.diff import difference_text
 from trioetcd.cli.tools.listing import Action, confirm, listing_for, numbers
 from trioetcd.client import KeyValue
@@ -23,8 +22,9 @@ from trioetcd.wire.errors import NoSpace, PermissionDenied
 from trioetcd.wire.go import go_quote
 
 LONG = """
-The file has the sections prefix, keys, roles, users and quotas, and - is standard input.
-The keys change in one transaction.  A role or user that the file names loses what the file omits.
+A file has the sections prefix, keys, roles, users and quotas, and - is standard input.
+All files form one plan.  A directory stands for the .yaml, .yml and .json files in and below it.
+The keys change in one transaction.  A role or user that the files name loses what they omit.
 See `trioetcd manual apply`.
 """
 _SIGNS = {Action.CREATE: "+", Action.UPDATE: "~", Action.DELETE: "-"}
@@ -33,36 +33,33 @@ _OLD_LINES = re.compile(r"(?m)(^  -.*\n)+")  # in the result of `difference_text
 
 async def apply(invocation: Invocation) -> None:
     session = invocation.session
-    path = invocation.only_argument("apply needs one argument, a YAML or JSON file")
+    if not invocation.arguments:
+        raise Misused("apply needs a YAML or JSON file, several of them, or a directory")
     prunes, lookalikes = map(invocation.parsed.is_on, ("prune", "prune-lookalikes"))
     if lookalikes and not prunes:
         raise Misused("--prune-lookalikes needs --prune")
     if session.style.format not in ("simple", "json"):
         raise unsupported_format(session.style.format)
-    name = "standard input" if path == "-" else path
+    files = read_files(invocation.arguments, session.console.stdin)
+    desired = read_desired(files, prunes=prunes, prunes_lookalikes=lookalikes)
+    checks = invocation.parsed.is_on("check")
     try:
-        if path == "-":
-            contents = read_limited(session.console.stdin, CONFIGURATION_BYTES)
-        else:
-            contents = read_configuration(path)
-    except OSError as error:
-        raise CommandFailed(f"cannot read {name}: {error.strerror}", Exit.INVALID_INPUT) from error
-    try:
-        desired = read_desired(contents, prunes=prunes, prunes_lookalikes=lookalikes)
         plan = await _apply(invocation, desired)
-    except Mistake as mistake:
-        text = f"{name}, {mistake}{note_on_format(contents)}"
-        raise CommandFailed(text, Exit.INVALID_INPUT) from mistake
+    except Obstacle as obstacle:
+        raise CommandFailed(obstacle.text, Exit.DIFFERS if checks else obstacle.status) from None
     if plan.lookalike_count:
         first = "".join(f", such as {go_quote(key)}" for key in plan.lookalikes[:1])
         raise CommandFailed(
             f"--prune spares keys that may be a queue's items{first}; if none of them is queued "
-            "work, add --prune-lookalikes"
+            "work, add --prune-lookalikes",
+            Exit.DIFFERS if checks else Exit.ERROR,
         )
+    if checks and plan.count():
+        raise CommandFailed("", Exit.DIFFERS)
 
 
 async def _apply(invocation: Invocation, desired: Desired) -> Plan:
-    """Return the plan that was carried out, or shown by a dry run."""
+    """Return the plan that was carried out, or only shown."""
     session, parsed = invocation.session, invocation.parsed
     plan = make_plan(desired, await execution.read_present(session, desired))
     digest, expected = plan.digest(), parsed.text("expect")
@@ -72,8 +69,8 @@ async def _apply(invocation: Invocation, desired: Desired) -> Plan:
             f"nothing was changed: the plan is not the expected one ({_summary(plan, 'to {}')}); "
             "review it again with --dry-run"
         )
-    if parsed.is_on("dry-run"):
-        await _dry_run(session, desired, plan)
+    if parsed.is_on("check") or parsed.is_on("dry-run"):
+        await _show(session, desired, plan, tries=not parsed.is_on("check"))
         return plan
     transaction = await execution.tried_transaction(session, plan)
     asks = bool(plan.count()) and not parsed.is_on("yes")
@@ -90,12 +87,13 @@ async def _apply(invocation: Invocation, desired: Desired) -> Plan:
     return plan
 
 
-async def _dry_run(session: Session, desired: Desired, plan: Plan) -> None:
+async def _show(session: Session, desired: Desired, plan: Plan, *, tries: bool) -> None:
     """It succeeds for a user who may only read, such as that of a review in CI."""
     _list(session, desired, plan, asks=False)
     refusal = {}
     try:
-        await execution.tried_transaction(session, plan)
+        if tries:
+            await execution.tried_transaction(session, plan)
     except (PermissionDenied, NoSpace) as error:
         session.console.complain(f"warning: the changes would be refused: {error_text(error)}")
         refusal = {"refused": True}
@@ -110,7 +108,9 @@ def _list(session: Session, desired: Desired, plan: Plan, *, asks: bool) -> None
         listing.add(partial(_key_text, change, shows_old=shows_old))
     for key in plan.lookalikes:
         listing.add(partial(_lookalike_text, key))
-    listing.summarize(desired.prefix, ((one.key, one.action) for one in plan.keys))
+    prefixes = desired.outer_prefixes()
+    selected = prefixes[0] if len(prefixes) == 1 else b""
+    listing.summarize(selected, ((one.key, one.action) for one in plan.keys))
     for text in (*map(_change_text, plan.others), *(f"! {note}\n" for note in plan.notes)):
         listing.write(text)
 
@@ -159,17 +159,18 @@ def _json(plan: Plan, result: str) -> dict[str, Any]:
 COMMANDS = [
     Command(
         ("apply",),
-        "Makes keys, roles, users' roles and quotas equal to a YAML or JSON file",
+        "Makes keys, roles, users' roles and quotas equal to YAML or JSON files",
         apply,
-        "<file>",
+        "<file or directory>...",
         LONG,
         flags={
-            "prune": Flag(False, "delete the keys under the file's prefix that the file omits"),
+            "prune": Flag(False, "delete the keys under the files' prefixes that no file has"),
             "prune-lookalikes": Flag(
                 False, "let --prune delete keys that only look like a queue's items"
             ),
             "show-values": Flag(False, "print old values even if the output is no terminal"),
             "dry-run": Flag(False, "only show the plan and its digest"),
+            "check": Flag(False, "only show the plan, and exit with status 6 if anything differs"),
             "expect": Flag("", "apply only the plan with this digest", may_be_empty=False),
             "yes": Flag(False, "do not ask for confirmation", "y"),
         },

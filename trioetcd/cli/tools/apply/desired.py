@@ -1,4 +1,4 @@
-"""Desired: the keys, roles, users and quotas that a file asks for.  Pure.
+"""Desired: the keys, roles, users and quotas that one or several files ask for.  Pure.
 
 prefix: shop/
 keys:
@@ -14,7 +14,7 @@ quotas:
 """
 
 from collections.abc import Iterable, Iterator
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from typing import NamedTuple, get_args
 
 from yaml import MappingNode, Node, ScalarNode
@@ -25,13 +25,14 @@ from trioetcd.actors.auth.store import ROOT
 from trioetcd.actors.backend.buckets import MAX_NAME_BYTES
 from trioetcd.cli.ctl.arguments import parse_limits
 from trioetcd.cli.ctl.batches import describe_key
-from trioetcd.cli.errors import Misused
+from trioetcd.cli.errors import CommandFailed, Exit, Misused
 from trioetcd.cli.tools.apply import nodes
-from trioetcd.cli.tools.apply.nodes import Mistake, line_of
+from trioetcd.cli.tools.apply.nodes import Mistake, Place, line_of
 from trioetcd.client.auth import Access, Permission
 from trioetcd.client.recipes.queue.protocol.keys import QueueKeys
 from trioetcd.client.recipes.schedule.directory import DIRECTORY
 from trioetcd.client.values import prefix_range
+from trioetcd.wire.go import go_quote
 
 MAX_BYTES = 16 << 20  # of all keys and values; each key repeats the names of its mappings
 # What a permission can be about, and the other fields that it can have then.
@@ -42,14 +43,20 @@ _SUBJECTS = {
     "schedule": ("namespace",),
 }
 _PERMISSION_FIELDS = (*_SUBJECTS, "access", "end", "namespace")
+_NEEDS_KEYS = "--prune needs the section `keys`, which may be `{}`"
 
 type Span = tuple[bytes, bytes]  # a key, and the end of its range
 type Role = dict[Span, Access]
 
 
+class File(NamedTuple):
+    name: str
+    contents: bytes
+
+
 class Value(NamedTuple):
     data: bytes
-    line: int
+    place: Place
 
 
 class Limits(NamedTuple):
@@ -59,47 +66,102 @@ class Limits(NamedTuple):
     max_keys: int | None = None
 
 
-@dataclass(frozen=True)
+@dataclass
 class Desired:
-    prefix: bytes
-    keys: dict[bytes, Value]
-    prunes: bool  # other keys under the prefix are to be deleted
-    roles: dict[str, Role]
-    users: dict[str, dict[str, int]]  # each user's roles, with their lines
-    quotas: dict[bytes, Limits]
+    prefixes: set[bytes] = field(default_factory=set)  # of the files that have `keys`
+    keys: dict[bytes, Value] = field(default_factory=dict)
+    roles: dict[str, Role] = field(default_factory=dict)
+    users: dict[str, dict[str, Place]] = field(default_factory=dict)  # each user's roles
+    quotas: dict[bytes, Limits] = field(default_factory=dict)
+    prunes: bool = False  # other keys under the prefixes are to be deleted
     prunes_lookalikes: bool = False  # also the keys that may be a queue's
+
+    def outer_prefixes(self) -> list[bytes]:
+        """The prefixes that do not lie within another one, in order."""
+        outer: list[bytes] = []
+        for prefix in sorted(self.prefixes):
+            if not (outer and prefix.startswith(outer[-1])):
+                outer.append(prefix)
+        return outer
 
 
 def read_desired(
-    contents: bytes, *, prunes: bool = False, prunes_lookalikes: bool = False
+    files: Iterable[File], *, prunes: bool = False, prunes_lookalikes: bool = False
 ) -> Desired:
-    """Raises Mistake."""
-    top = nodes.document(contents)
-    given = nodes.fields(top, ("prefix", "keys", "roles", "users", "quotas"))
-    parts = {name: node for name, node in given.items() if not nodes.is_blank(node)}
-    if "keys" in parts and "prefix" not in parts:
-        raise Mistake(given.get("prefix", top), "`keys` needs a `prefix`, such as `prefix: app/`")
-    prefix = nodes.name(parts["prefix"], may_be_empty=True) if "prefix" in parts else ""
-    if prunes and "keys" not in parts:  # the file may have been cut short
-        where = given.get("keys", top)
-        raise Mistake(where, "--prune needs the section `keys`, which may be `{}`")
-    if prunes and not prefix.endswith("/"):
-        raise Mistake(parts["prefix"], "--prune needs a prefix that ends in /")
+    """Unite one or more files.  Raises CommandFailed, with the file and line of a mistake."""
+    reader = _Reader(Desired(prunes=prunes, prunes_lookalikes=prunes_lookalikes))
+    starts = []
+    for name, contents in files:
+        try:
+            top = nodes.document(contents)
+            reader.add(name, top)
+        except Mistake as mistake:
+            text = f"{name}, {mistake}{nodes.note_on_format(contents)}"
+            raise CommandFailed(text, Exit.INVALID_INPUT) from mistake
+        starts.append(Place(name, line_of(top)))
+    if prunes and not reader.desired.prefixes:
+        raise CommandFailed(f"{starts[0]}: {_NEEDS_KEYS}", Exit.INVALID_INPUT)
+    return reader.desired
 
-    def section(name: str) -> Iterable[tuple[Node, Node]]:
-        return nodes.entries(parts[name], f"a mapping of {name}") if name in parts else ()
 
-    # `client.settings` takes the prefix `app` for `app/` in the same way.
-    start = prefix + "/" * prefix[-1:].isalnum()
-    return Desired(
-        prefix.encode(),
-        _keys(_leaves(start, section("keys"), 1)),
-        prunes,
-        {_role_name(key): _role(node) for key, node in section("roles")},
-        {_name(key): _user(node) for key, node in section("users")},
-        {_quota_prefix(key): _limits(node) for key, node in section("quotas")},
-        prunes_lookalikes,
-    )
+class _Reader:
+    """Adds files to `desired`.  Only a user may be in several of them."""
+
+    def __init__(self, desired: Desired) -> None:
+        self.desired = desired
+        self._places: dict[tuple[str, str], Place] = {}  # of each role and quota
+        self._size = 0  # of all keys and values
+
+    def add(self, file: str, top: Node) -> None:
+        """Raises Mistake."""
+        desired = self.desired
+        given = nodes.fields(top, ("prefix", "keys", "roles", "users", "quotas"))
+        parts = {name: node for name, node in given.items() if not nodes.is_blank(node)}
+        if "keys" in parts and "prefix" not in parts:
+            where = given.get("prefix", top)
+            raise Mistake(where, "`keys` needs a `prefix`, such as `prefix: app/`")
+        prefix = nodes.name(parts["prefix"], may_be_empty=True) if "prefix" in parts else ""
+        if "keys" in parts:
+            if desired.prunes and not prefix.endswith("/"):
+                raise Mistake(parts["prefix"], "--prune needs a prefix that ends in /")
+            desired.prefixes.add(prefix.encode())
+        elif desired.prunes and given.keys() & {"prefix", "keys"}:  # it may have been cut short
+            raise Mistake(given.get("keys", top), _NEEDS_KEYS)
+
+        def section(name: str) -> Iterable[tuple[Node, Node]]:
+            return nodes.entries(parts[name], f"a mapping of {name}") if name in parts else ()
+
+        # `client.settings` takes the prefix `app` for `app/` in the same way.
+        start = prefix + "/" * prefix[-1:].isalnum()
+        for path, data, line in _leaves(start, section("keys"), 1):
+            self._add_key(path, Value(data, Place(file, line)))
+        for key, node in section("roles"):
+            self._define("role", role := _role_name(key), Place(file, line_of(key)))
+            desired.roles[role] = _role(node)
+        for key, node in section("users"):
+            desired.users.setdefault(_name(key), {}).update(_user(file, node))
+        for key, node in section("quotas"):
+            self._define("quota", limited := _quota_prefix(key), Place(file, line_of(key)))
+            desired.quotas[limited.encode()] = _limits(node)
+
+    def _add_key(self, key: bytes, value: Value) -> None:
+        keys, place = self.desired.keys, value.place
+        if key in keys:  # also within a file: as `db/host`, and as `host` in `db`
+            raise _duplicate(describe_key(key), keys[key].place, place)
+        keys[key] = value
+        self._size += len(key) + len(value.data)
+        if self._size > MAX_BYTES:
+            raise Mistake(place.line, f"the keys and values exceed the limit of {MAX_BYTES} bytes")
+
+    def _define(self, kind: str, name: str, place: Place) -> None:
+        if first := self._places.get((kind, name)):
+            raise _duplicate(f"{kind} {go_quote(name)}", first, place)
+        self._places[kind, name] = place
+
+
+def _duplicate(what: str, first: Place, second: Place) -> Mistake:
+    where = f"line {first.line}" if first.file == second.file else first
+    return Mistake(second.line, f"the {what} is already set in {where}")
 
 
 def combined(accesses: Iterable[Access]) -> Access:
@@ -111,23 +173,10 @@ def combined(accesses: Iterable[Access]) -> Access:
 # Keys
 
 
-def _keys(leaves: Iterable[tuple[bytes, Value]]) -> dict[bytes, Value]:
-    keys: dict[bytes, Value] = {}
-    size = 0
-    for key, value in leaves:
-        if key in keys:  # as `db/host`, and as `host` in `db`
-            first = keys[key].line
-            raise Mistake(value.line, f"the {describe_key(key)} is already set in line {first}")
-        keys[key] = value
-        size += len(key) + len(value.data)
-        if size > MAX_BYTES:
-            raise Mistake(value.line, f"the keys and values exceed the limit of {MAX_BYTES} bytes")
-    return keys
-
-
 def _leaves(
     start: str, entries: Iterable[tuple[Node, Node]], depth: int
-) -> Iterator[tuple[bytes, Value]]:
+) -> Iterator[tuple[bytes, bytes, int]]:
+    """Each key with its value and its line."""
     for key, node in entries:
         path = start + nodes.name(key)
         if isinstance(node, MappingNode) and node.value:
@@ -135,7 +184,7 @@ def _leaves(
             yield from _leaves(f"{path}/", inner, nodes.deeper(node, depth))
         else:
             text = nodes.text(node) if isinstance(node, ScalarNode) else nodes.as_json(node, depth)
-            yield path.encode(), Value(text.encode(), line_of(key))
+            yield path.encode(), text.encode(), line_of(key)
 
 
 # Roles and users
@@ -169,9 +218,9 @@ def _permissions(node: Node) -> list[Permission]:
     subject = next((name for name in given if name in _SUBJECTS), None)
     if subject is None:
         raise Mistake(node, "a permission needs a `prefix`, a `key`, a `queue` or a `schedule`")
-    for field, value in given.items():
-        if field not in (subject, *_SUBJECTS[subject]):
-            raise Mistake(value, f"a permission for a {subject} cannot have `{field}`")
+    for word, value in given.items():
+        if word not in (subject, *_SUBJECTS[subject]):
+            raise Mistake(value, f"a permission for a {subject} cannot have `{word}`")
     name = nodes.name(given[subject], may_be_empty=subject == "prefix").encode()
     if subject in ("queue", "schedule"):
         inside = nodes.name(given["namespace"], may_be_empty=True) if "namespace" in given else ""
@@ -199,17 +248,17 @@ def _spans_of_recipe(kind: str, namespace: bytes, name: bytes) -> list[Span]:
     return [prefix_range(namespace + one) for one in (keys.items, keys.claims, keys.private)]
 
 
-def _user(node: Node) -> dict[str, int]:
+def _user(file: str, node: Node) -> dict[str, Place]:
     expected = "a list of roles, such as [reader], or []; set passwords with `user passwd`"
-    return {_name(role): line_of(role) for role in nodes.elements(node, expected)}
+    return {_name(role): Place(file, line_of(role)) for role in nodes.elements(node, expected)}
 
 
 # Quotas
 
 
-def _quota_prefix(node: Node) -> bytes:
-    prefix = nodes.name(node, may_be_empty=True).encode()
-    if len(prefix) > MAX_PREFIX_BYTES:
+def _quota_prefix(node: Node) -> str:
+    prefix = nodes.name(node, may_be_empty=True)
+    if len(prefix.encode()) > MAX_PREFIX_BYTES:
         raise Mistake(node, f"the prefix of a quota is limited to {MAX_PREFIX_BYTES} bytes")
     return prefix
 

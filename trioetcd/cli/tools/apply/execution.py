@@ -4,7 +4,7 @@ A change of roles or users ends a JSON Web Token.  The session's client then log
 """
 
 import secrets
-from collections.abc import Sequence
+from collections.abc import AsyncIterator, Sequence
 from contextlib import suppress
 from itertools import batched
 
@@ -19,6 +19,7 @@ from trioetcd.cli.tools.apply.plan import (
     AddRole,
     AddUser,
     KeyChange,
+    Obstacle,
     Plan,
     Present,
     SetMembership,
@@ -30,6 +31,7 @@ from trioetcd.cli.tools.apply.plan import (
 )
 from trioetcd.cli.tools.quota import quota_calls
 from trioetcd.cli.tools.trial_writes import try_transaction, try_writes
+from trioetcd.client import KeyValue
 from trioetcd.client.errors import NotApplied
 from trioetcd.client.recipes.queue.protocol.keys import ATTEMPT, CLAIMS
 from trioetcd.client.txn import get
@@ -66,8 +68,9 @@ async def read_present(session: Session, desired: Desired) -> Present:
         text = "a file with roles, users or quotas needs the role root"
         raise CommandFailed(f"{error_text(error)}: {text}") from error
     if desired.prunes:
-        await _read_prefix(session, desired, present)
-        await _read_outer_claims(session, desired.prefix, present)
+        await _read_prefixes(session, desired, present)
+        for prefix in desired.outer_prefixes():
+            await _read_outer_claims(session, prefix, present)
     else:
         await _read_keys(session, list(desired.keys), present)
     return present
@@ -100,10 +103,10 @@ async def _read_keys(session: Session, keys: list[bytes], present: Present) -> N
         await send_batch(batch, read, describe_key)
 
 
-async def _read_prefix(session: Session, desired: Desired, present: Present) -> None:
+async def _read_prefixes(session: Session, desired: Desired, present: Present) -> None:
     count = size = read = 0
     with Progress(session.console) as progress:
-        async for kv in keys_at(session, *prefix_range(desired.prefix), 0):
+        async for kv in _keys_under(session, desired.outer_prefixes()):
             read += 1
             progress.show(f"read {read} keys")
             if kv.key in desired.keys:
@@ -112,7 +115,7 @@ async def _read_prefix(session: Session, desired: Desired, present: Present) -> 
                 present.keys[kv.key] = kv
                 count, size = count + 1, size + len(kv.key) + len(kv.value)
                 if count > MAX_PRUNED_KEYS or size > MAX_PRUNED_BYTES:
-                    raise CommandFailed(
+                    raise Obstacle(
                         f"--prune would delete {count} keys or more, which is too much for one "
                         "transaction; nothing was changed"
                     )
@@ -123,6 +126,12 @@ async def _read_prefix(session: Session, desired: Desired, present: Present) -> 
                 present.lookalikes.append(kv.key)
             else:
                 present.more_lookalikes += 1
+
+
+async def _keys_under(session: Session, prefixes: list[bytes]) -> AsyncIterator[KeyValue]:
+    for prefix in prefixes:
+        async for kv in keys_at(session, *prefix_range(prefix), 0):
+            yield kv
 
 
 async def _read_outer_claims(session: Session, prefix: bytes, present: Present) -> None:

@@ -5,6 +5,7 @@ import re
 from collections.abc import Iterator, Sequence
 from contextlib import suppress
 from difflib import get_close_matches
+from typing import NamedTuple
 
 import yaml
 from yaml import MappingNode, Node, ScalarNode, SequenceNode
@@ -37,8 +38,16 @@ _HASH_WORD = re.compile(r"[ \t]+#\w")  # such as #fff or #alerts
 _NO_SPACE = "a no-break space (U+00A0) follows a colon or a dash; use a plain space, or add quotes"
 
 
+class Place(NamedTuple):
+    file: str
+    line: int
+
+    def __str__(self) -> str:
+        return f"{self.file}, line {self.line}"
+
+
 class Mistake(Exception):
-    """The file cannot be applied, because of what it says in a line."""
+    """A file cannot be applied, because of what it says in a line."""
 
     def __init__(self, where: Node | int, text: str) -> None:
         super().__init__(f"line {where if isinstance(where, int) else line_of(where)}: {text}")

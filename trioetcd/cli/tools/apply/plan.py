@@ -1,4 +1,4 @@
-"""Plan: the changes that make a cluster equal to a file, and the order of their writes.  Pure.
+"""Plan: the changes that make a cluster equal to the files, and the order of their writes.  Pure.
 
 Only keys can change in a transaction.  Every other write is a step of its own, so the order keeps
 applications working at each moment:
@@ -12,7 +12,7 @@ applications working at each moment:
 queue's item, but only by the form of its last part.  It is pruned only with --prune-lookalikes, and
 never once a worker has claimed it, which proves that it is an item.
 
-A plan depends only on the file and the cluster, so a run that was interrupted can be repeated.
+A plan depends only on the files and the cluster, so a run that was interrupted can be repeated.
 """
 
 import hashlib
@@ -25,8 +25,8 @@ from typing import NamedTuple
 
 from trioetcd.actors.auth.store import ROOT
 from trioetcd.cli.ctl.batches import describe_key
+from trioetcd.cli.errors import CommandFailed, Exit
 from trioetcd.cli.tools.apply.desired import Desired, Limits, Role, Span, combined
-from trioetcd.cli.tools.apply.nodes import Mistake
 from trioetcd.cli.tools.listing import Action
 from trioetcd.client import KeyValue
 from trioetcd.client.auth import Access, Permission
@@ -40,9 +40,13 @@ DIGEST_CHARACTERS = 32
 _PLAIN_ITEM = re.compile(rb"[0-9a-f]{16}|[1-9]\d{18}")
 
 
+class Obstacle(CommandFailed):
+    """The cluster differs from the files, but no plan can change that."""
+
+
 @dataclass
 class Present:
-    """What the cluster has of the things that a file names."""
+    """What the cluster has of the things that the files name."""
 
     keys: dict[bytes, KeyValue] = field(default_factory=dict)  # with those that may be pruned
     claimed: set[bytes] = field(default_factory=set)  # keys that a queue's worker has begun
@@ -113,7 +117,7 @@ type Step = AddRole | AddUser | SetPermission | SetMembership | SetQuota
 @dataclass
 class Plan:
     keys: list[KeyChange] = field(default_factory=list)  # in order
-    unchanged: list[KeyValue] = field(default_factory=list)  # the file's other keys
+    unchanged: list[KeyValue] = field(default_factory=list)  # the files' other keys
     others: list[Change] = field(default_factory=list)
     notes: list[str] = field(default_factory=list)  # about what is left as it is
     lookalikes: list[bytes] = field(default_factory=list)  # not pruned, though they may be stale
@@ -127,7 +131,7 @@ class Plan:
         return Counter(one.action for changes in (self.keys, self.others) for one in changes)
 
     def digest(self) -> str:
-        """Stands for the changes with their old and new values, whatever the order in the file."""
+        """Stands for the changes with their old and new values, whatever the order in the files."""
         digest = hashlib.sha256()
         for key, old, value in self.keys:
             digest.update(ascii((key, old and old.value, value)).encode())
@@ -137,7 +141,7 @@ class Plan:
 
 
 def make_plan(desired: Desired, present: Present) -> Plan:
-    """Raises Mistake if the file names a leased key, or a role that does not exist."""
+    """Raises Obstacle for a leased key, and CommandFailed for a role that does not exist."""
     plan = Plan()
     _plan_keys(plan, desired, present)
     for name, role in sorted(desired.roles.items()):
@@ -146,7 +150,7 @@ def make_plan(desired: Desired, present: Present) -> Plan:
     for name, roles in sorted(desired.users.items()):
         for unknown in (one for one in roles if one not in known):
             text = f"neither the file nor the cluster has a role {go_quote(unknown)}"
-            raise Mistake(roles[unknown], text)
+            raise CommandFailed(f"{roles[unknown]}: {text}", Exit.INVALID_INPUT)
         _plan_user(plan, name, roles.keys(), present.users.get(name))
     for prefix, limits in sorted(desired.quotas.items()):
         _plan_quota(plan, prefix, limits, present.quotas.get(prefix, Limits()))
@@ -187,8 +191,8 @@ def _plan_keys(plan: Plan, desired: Desired, present: Present) -> None:
             if old.lease_id:
                 plan.notes.append(f"the {describe_key(key)} will expire with its lease")
         elif old and old.lease_id:
-            text = f"the {describe_key(key)} belongs to the lease {old.lease_id:x}"
-            raise Mistake(new.line, f"{text}, and a leased key is never overwritten")
+            text = f"{new.place}: the {describe_key(key)} belongs to the lease {old.lease_id:x}"
+            raise Obstacle(f"{text}, and a leased key is never overwritten", Exit.INVALID_INPUT)
         else:
             plan.keys.append(KeyChange(key, old, new.data))
     if spared:
