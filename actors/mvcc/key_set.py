@@ -96,16 +96,14 @@ class KeySet:
             at = end
 
     def remove(self, keys: list[bytes]) -> None:
-        """Remove keys that follow each other in the set.  Raises KeyError if they do not."""
-        while keys:
-            number = bisect_right(self._cuts, keys[0])
+        """Remove sorted keys.  Raises KeyError at the first one that is not in the set."""
+        cuts, at = self._cuts, 0
+        while at < len(keys):
+            number = bisect_right(cuts, keys[at])
+            end = bisect_left(keys, cuts[number], at) if number < len(cuts) else len(keys)
             block = self._blocks[number]
-            at = bisect_left(block, keys[0])
-            found = block[at : at + len(keys)]
-            if not found or found != keys[: len(found)]:
-                raise KeyError(keys[0])
-            del block[at : at + len(found)]
-            keys = keys[len(found) :]
+            _remove(block, keys[at:end])
+            at = end
             if 2 * len(block) < BLOCK_KEYS and self._cuts:
                 self._merge(max(0, number - 1))
 
@@ -123,3 +121,16 @@ class KeySet:
             edges = [len(block) * part // parts for part in range(parts + 1)]
             self._blocks[number : number + 1] = [block[start:end] for start, end in pairwise(edges)]
             self._cuts[number:number] = [block[at] for at in edges[1:-1]]
+
+
+def _remove(block: list[bytes], keys: list[bytes]) -> None:
+    """Remove sorted keys from a block, at once if they follow each other."""
+    at = bisect_left(block, keys[0])
+    if block[at : at + len(keys)] == keys:
+        del block[at : at + len(keys)]
+        return
+    for key in keys:
+        at = bisect_left(block, key, at)
+        if at == len(block) or block[at] != key:
+            raise KeyError(key)
+        del block[at]

@@ -14,9 +14,9 @@ def change(rng: random.Random, keys: KeySet, model: list[bytes]) -> None:
     absent = sorted(set(KEYS).difference(model))
     count = rng.choice((1, 1, 1, 2, 5, 60))
     if rng.random() < len(model) / len(KEYS):
-        at = rng.randrange(len(model))
-        keys.remove(model[at : at + count])
-        del model[at : at + count]
+        removed = model[rng.randrange(len(model)) :: rng.choice((1, 1, 3))][:count]
+        keys.remove(removed)
+        model[:] = [key for key in model if key not in removed]
         return
     added = sorted(rng.sample(absent, min(count, len(absent))))
     if rng.random() < 0.5:
@@ -47,7 +47,7 @@ def test_a_key_set_reads_like_a_sorted_list(block_keys: int, monkeypatch: pytest
             assert keys.before(stop, distance) == below[-distance]
 
 
-@pytest.mark.parametrize("wrong", [[b"a"], [b"z"], [b"b", b"d"]])
+@pytest.mark.parametrize("wrong", [[b"a"], [b"z"], [b"bb", b"d"]])
 def test_no_other_key_is_removed_in_place_of_an_absent_one(wrong: list[bytes]):
     keys = KeySet()
     keys.update([b"b", b"c", b"d"])
