@@ -119,11 +119,20 @@ class Backend:
         pending.bytes += len(value) + ROW_BYTES
 
     def delete(self, bucket: str, key: bytes) -> None:
+        if bucket == KEY:
+            return self.remove_rows([key])
         self._pending.buckets[bucket][key] = None
         self._pending.others += 1
         self._pending.bytes += len(key) + ROW_BYTES
-        if bucket == KEY:
-            self._pending.removes_rows = True
+
+    def remove_rows(self, revisions: list[bytes]) -> None:
+        """Delete rows of bucket KEY.  The commit is cheapest if they come in order."""
+        if revisions:
+            pending = self._pending
+            pending.rows.update(dict.fromkeys(revisions))
+            pending.others += len(revisions)
+            pending.bytes += sum(map(len, revisions)) + ROW_BYTES * len(revisions)
+            pending.removes_rows = True
             self.generation += 1
 
     @property

@@ -14,6 +14,7 @@ Pure.
 
 import struct
 from collections.abc import Callable, Iterable, Iterator, Mapping
+from itertools import compress
 from typing import NamedTuple
 
 from trioetcd.actors.backend.buckets import ALL
@@ -72,6 +73,12 @@ class Checksums:
         self.next_sums[bucket] = (self.next_sums[bucket] + change) & _MASK
         if self._before is not None and key < self._before and bucket == self._unscrubbed[-1]:
             self._remaining_change += change
+
+    def remove(self, bucket: str, keys: list[bytes], crcs: list[int]) -> None:
+        """Count the deletion of rows, given the CRC of each row's key and value."""
+        self.next_sums[bucket] = (self.next_sums[bucket] - sum(crcs)) & _MASK
+        if self._before is not None and bucket == self._unscrubbed[-1]:
+            self._remaining_change -= sum(compress(crcs, map(self._before.__gt__, keys)))
 
     def commit(self) -> None:
         self.sums = self.next_sums

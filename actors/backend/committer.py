@@ -5,16 +5,17 @@ is begun again if the map has to grow, or once a full disk has space.  Open snap
 that commits replace, so the committer also copies what a slow snapshot has yet to read.
 """
 
+from collections.abc import Iterator
 from contextlib import AbstractContextManager, nullcontext
 from itertools import islice
-from typing import Protocol
+from typing import Protocol, cast
 
 import trio
 
 from trioetcd.actors.backend.backend import Backend, Layer, limit_bytes
 from trioetcd.actors.backend.buckets import KEY
 from trioetcd.actors.backend.commit_schedule import BATCH_BYTES
-from trioetcd.actors.backend.engine import MapFull
+from trioetcd.actors.backend.engine import Engine, MapFull, Row
 from trioetcd.actors.backend.room import FULL_DISK_PAUSE, Room
 from trioetcd.actors.backend.state import BackendActivity, BackendState, DatabaseHealth
 from trioetcd.actors.backend.verifier import Verifier
@@ -181,29 +182,28 @@ class Committer:
 
 async def _write(layer: Layer, backend: Backend) -> None:
     """Write the changes in slices, with a turn of the event loop after each."""
-    steps = long_steps()
+    steps, began = long_steps(), trio.current_time()
+    for _ in _write_slices(layer, backend.engine):
+        steps.ended("commits", began)
+        await trio.lowlevel.checkpoint()
+        began = trio.current_time()
+
+
+def _write_slices(layer: Layer, engine: Engine) -> Iterator[None]:
+    """New rows of bucket KEY are appended, because they come in order and after all others."""
     for bucket, changes in layer.buckets.items():
         rows = iter(changes.items())
         while some := list(islice(rows, SLICE_ROWS)):
+            if bucket == KEY and layer.removes_rows:
+                removed = [key for key, value in some if value is None]
+                some = [row for row in some if row[1] is not None]
+                while removed:
+                    del removed[: engine.remove_rows(removed, SLICE_BYTES)]
+                    yield
             while piece := limit_bytes(some, SLICE_BYTES):
                 some = some[len(piece) :]
-                began = trio.current_time()
                 if bucket == KEY:
-                    _write_rows(piece, backend)
+                    engine.append(KEY, cast("list[Row]", piece))
                 else:
-                    backend.engine.write(bucket, piece)
-                steps.ended("commits", began)
-                await trio.lowlevel.checkpoint()
-
-
-def _write_rows(piece: list[tuple[bytes, bytes | None]], backend: Backend) -> None:
-    """Write to bucket KEY.
-
-    New revisions are appended, because they come in order and after all others.  The deletions of a
-    compaction go first.
-    """
-    new = [(key, value) for key, value in piece if value is not None]
-    if len(new) < len(piece):
-        backend.engine.write(KEY, [row for row in piece if row[1] is None])
-    if new:
-        backend.engine.append(KEY, new)
+                    engine.write(bucket, piece)
+                yield

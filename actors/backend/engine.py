@@ -70,6 +70,14 @@ class Engine(Protocol):
         """Put rows, and delete those whose value is None."""
         ...
 
+    def remove_rows(self, revisions: list[bytes], max_bytes: int) -> int:
+        """Delete the first of these rows of bucket KEY, and return their number.
+
+        Each row is read for the checksum, so it stops after the one that brings them to
+        `max_bytes`.  A row that does not exist is skipped.
+        """
+        ...
+
     def commit(self) -> None:
         """Make the transaction durable.  May block.
 
@@ -346,6 +354,10 @@ class MemoryEngine:
 
     def write(self, bucket: str, changes: Iterable[tuple[bytes, bytes | None]]) -> None:
         self._staged += [(bucket, key, value) for key, value in changes]
+
+    def remove_rows(self, revisions: list[bytes], max_bytes: int) -> int:
+        self.write(KEY, [(revision, None) for revision in revisions])
+        return len(revisions)  # they are read by the commit
 
     def commit(self) -> None:
         for bucket, key, value in self._staged:

@@ -53,6 +53,7 @@ from trioetcd.actors.backend.lmdb_files import (
 )
 from trioetcd.actors.backend.lmdb_format import DatabaseFile
 from trioetcd.actors.backend.lmdb_kept import KeptDatabases
+from trioetcd.wire.support.crc import crc32c
 from trioetcd.wire.support.durable_files import (
     create_file,
     replace_file,
@@ -243,6 +244,23 @@ class LMDBEngine:
                 else:
                     old = self._write.replace(key, value, db=database)
                 self._checksums.replace(bucket, key, old, value)
+
+    def remove_rows(self, revisions: list[bytes], max_bytes: int) -> int:
+        assert self._write is not None
+        crcs: list[int] = []
+        # A cursor finds a row on its current page without a search from the root.
+        with self._write_errors(), self._write.cursor(db=self._databases[KEY]) as cursor:
+            for revision in revisions:
+                value = cursor.pop(revision)
+                if value is None:
+                    crcs.append(0)
+                    continue
+                crcs.append(crc32c(revision + value))
+                max_bytes -= len(value)
+                if max_bytes <= 0:
+                    break
+        self._checksums.remove(KEY, revisions[: len(crcs)], crcs)
+        return len(crcs)
 
     def commit(self) -> None:
         assert self._write is not None

@@ -145,7 +145,9 @@ def test_changes_between_the_steps_of_a_scrub_raise_no_false_alarm(tmp_path, kin
         new = range(newest, newest := newest + rng.randrange(1, 30))
         engine.append(KEY, [(row(number), value()) for number in new])
         first = rng.randrange(newest)
-        engine.write(KEY, [(row(n), None) for n in range(first, first + rng.choice([0, 5, 200]))])
+        removed = [row(n) for n in range(first, first + rng.choice([0, 5, 200]))]
+        while removed:
+            del removed[: engine.remove_rows(removed, 10_000)]
         names = [b"%d" % rng.randrange(90) * rng.choice([1, 99]) for _ in range(9)]
         engine.write(AUTH_USERS, [(name, rng.choice([None, value()])) for name in names])
         rng.choice([engine.commit] * 9 + [engine.abort])()
@@ -159,6 +161,18 @@ def test_changes_between_the_steps_of_a_scrub_raise_no_false_alarm(tmp_path, kin
             engine.check()
     engine.close()
     assert passes > 5
+
+
+def test_a_removal_reads_only_so_many_bytes_and_does_not_hide_damage(tmp_path):
+    with closing(filled(tmp_path)) as engine:
+        flip(tmp_path, b"value 0003 ")
+        engine.begin()
+        assert engine.remove_rows([row(n) for n in range(100)], 3 * 99) == 6  # half are gone
+        engine.commit()
+        engine.renew()
+        assert engine.scan(KEY, b"", None, 1)[0][0] == row(7)
+        with pytest.raises(DatabaseDamaged):
+            engine.check()
 
 
 def test_a_scrub_ends_although_rows_are_appended_faster_than_it_reads(tmp_path):
