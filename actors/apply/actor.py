@@ -38,7 +38,7 @@ from trioetcd.actors.cluster.member import conf_state_json
 from trioetcd.actors.cluster.origin import FIRST_TERM
 from trioetcd.actors.kernel import ActorStopped, Call, Continuation, Inbox, Notice, Reply
 from trioetcd.actors.lease.table import LeaseChanges
-from trioetcd.actors.mvcc.compaction import BackgroundCompaction, CompactionTimes
+from trioetcd.actors.mvcc.compaction import BackgroundCompaction, CompactionPace, CompactionTimes
 from trioetcd.actors.mvcc.ranges import SLICE_KEYS
 from trioetcd.actors.mvcc.step_limits import SLICE_BYTES, NeedsIncrementalRun
 from trioetcd.actors.raft.core.configuration import Configuration
@@ -176,9 +176,9 @@ class MvccActor:
         log: Log | None = None,
     ) -> None:
         """A compaction examines `compacted_keys` in a step, and then pauses for `compaction_pause`
-        seconds; 0 selects the default."""
+        seconds; 0 selects the default.  Only the default pause is skipped under heavy writes."""
         self.compacted_keys = min(compacted_keys, MAX_COMPACTED_KEYS) or COMPACTED_KEYS
-        self.compaction_pause = compaction_pause or COMPACTION_PAUSE
+        self.compaction_pause = compaction_pause
         self.inbox = Inbox("mvcc", calls=INBOX_CALLS, inline_steps=inline_steps)
         self.applier = applier
         self._flush = flush
@@ -281,7 +281,7 @@ class _Mvcc:
         # `_restored_index` is the applied index until then, and None on any other member.
         is_restored = self._rows.applied_term == FIRST_TERM
         self._restored_index = self._rows.applied_index if is_restored else None
-        self._compact_at = -math.inf  # the earliest time for the next step of a compaction
+        self._pace = CompactionPace()
         self._compaction_waiters: list[WaitCompacted | WaitCompactionIdle] = []
         self.deadline = math.inf
 
@@ -317,13 +317,14 @@ class _Mvcc:
             raise error
 
     def _advance(self) -> Continuation | None:
-        if self._entries:
+        is_compaction_behind = self._store.put_rows > self._pace.allowed_puts
+        if self._entries and not is_compaction_behind:
             pending_bytes = self._rows.pending_bytes
             if pending_bytes > UNFLUSHED_BYTES and not self._backend.is_stalled:
                 return self._backend.flush_unless_stalled
             if not self._apply_slice(pending_bytes + SLICE_BYTES):
                 return partial(self._apply_incrementally, self._entries.pop(0))
-        elif self._snapshot is not None:
+        elif self._snapshot is not None and not self._entries:
             snapshot, self._snapshot = self._snapshot, None
             return partial(self._install, snapshot)
         is_compacting = self._store.is_compaction_due or self._compaction_waiters
@@ -458,6 +459,7 @@ class _Mvcc:
             return
         before = {lease_id for lease_id, _, _ in leases.leases()}
         self._compaction.abandon()
+        self._pace.release()
         self._handle.is_installing = True
         self._listener.installing(snapshot)
         await self._backend.install(index, self._state.prepare, self._state.restore)
@@ -478,18 +480,27 @@ class _Mvcc:
     # Compaction
 
     def _compact(self) -> float:
-        """Run a step of the compaction if its pause is over; returns the time for the next one.
+        """Run a step of the compaction if one is due; returns the time for the next one.
 
         While a long reader has pinned an older revision, every step finds nothing to do yet.
         """
-        if self._may_compact() and (began := self._now()) >= self._compact_at:
-            if self._compaction.step(self._handle.compacted_keys):
+        handle, pace, puts = self._handle, self._pace, self._store.put_rows
+        if self._may_compact() and (began := self._now()) >= pace.next_step_at(puts):
+            has_worked = self._compaction.step(handle.compacted_keys)
+            if has_worked:
                 self._backend.changed()
                 self._long_steps.ended("compaction", began)
-            self._compact_at = self._now() + self._handle.compaction_pause
+            if has_worked and not handle.compaction_pause:
+                pace.note_step(handle.compacted_keys, puts)
+            else:
+                pace.release()
+            pace.pause_end = self._now() + (handle.compaction_pause or COMPACTION_PAUSE)
         if self._compaction_waiters and not self._compaction.is_running:
             self._answer_compaction_waiters()
-        return self._compact_at if self._may_compact() else math.inf
+        if self._may_compact():
+            return pace.next_step_at(puts)
+        pace.release()
+        return math.inf
 
     def _may_compact(self) -> bool:
         return self._store.is_compaction_due and self._rows.applied_index != self._restored_index

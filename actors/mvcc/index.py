@@ -18,14 +18,15 @@ Source: etcd server/storage/mvcc/index.go, key_index.go.
 
 import struct
 from array import array
-from bisect import bisect_right
+from bisect import bisect_left, bisect_right
+from collections import deque
 from collections.abc import Iterable, Iterator
 from itertools import islice
 
 from trioetcd.actors.mvcc.key_set import KeySet
 from trioetcd.actors.mvcc.page_counts import PageCounts
 from trioetcd.actors.mvcc.revision_sizes import RevisionSizes
-from trioetcd.actors.mvcc.rows import sub_of
+from trioetcd.actors.mvcc.rows import CRC_BITS, pack_row_key, sub_of, tombstone_key
 from trioetcd.actors.mvcc.step_limits import DISTRIBUTED_ITEMS, Slices, merge_in_slices
 
 type Record = tuple[int, int, int, int]
@@ -36,6 +37,10 @@ type KeyRevision = tuple[int, int, bool]
 
 _PAST = struct.Struct("=qq")  # an older revision: main, and seal * 2, plus 1 for a deletion
 _pack, _unpack_from, _PAST_BYTES = _PAST.pack, _PAST.unpack_from, _PAST.size
+_SUB_SHIFT = CRC_BITS + 1  # of the second number
+_NO_PAST = bytearray()  # never changed
+
+DROPPED_CHANGES = 20_000  # of a journal, freed in one step: 1 to 3 ms
 
 
 class _Journal:
@@ -53,6 +58,10 @@ class _Journal:
         self._mains.append(main)
         self._keys.append(key)
 
+    def extend(self, keys: list[bytes], main: int) -> None:
+        self._mains.fromlist([main] * len(keys))
+        self._keys += keys
+
     def after(self, revision: int) -> range:
         """Return the positions of the changes after `revision`."""
         first = bisect_right(self._mains, revision)
@@ -63,16 +72,20 @@ class _Journal:
         keys = self._keys[positions.start - self._dropped : positions.stop - self._dropped]
         return [key for key in keys if start <= key and (stop is None or key < stop)]
 
-    def drop_through(self, revision: int) -> None:
-        count = bisect_right(self._mains, revision)
-        del self._mains[:count], self._keys[:count]
-        self._dropped += count
+    def drop_through(self, revision: int) -> Iterator[None]:
+        """Forget the changes up to `revision`.  Yields after each full slice."""
+        while count := min(bisect_right(self._mains, revision), DROPPED_CHANGES):
+            del self._mains[:count], self._keys[:count]
+            self._dropped += count
+            if count == DROPPED_CHANGES:
+                yield
 
 
 class KeyIndex:
     """All keys and their revisions.
 
-    Invariant: every key of `_newest` is either in `_live` or in `_dead`.
+    Invariant: every key of `_newest` is either in `_live` or in `_dead`.  A key that is deleted or
+    has older revisions is in `_compactable` once, unless a running compaction has taken it out.
     """
 
     def __init__(self) -> None:
@@ -80,6 +93,7 @@ class KeyIndex:
         self._past: dict[bytes, bytearray] = {}  # packed older revisions, oldest first
         self._live = KeySet()
         self._dead = KeySet()
+        self._compactable: deque[bytes] = deque()  # unlike a dict, it may grow between two slices
         self._created = _Journal()
         self._deleted = _Journal()
         # The number of rows of each revision.  It is 1 unless the store sets another number.
@@ -112,35 +126,27 @@ class KeyIndex:
         past = self._past.get(key)
         if past is None:
             self._past[key] = bytearray(_pack(old_main, old_seal * 2 + (version == 0)))
+            if version:
+                self._compactable.append(key)
         else:
             past += _pack(old_main, old_seal * 2 + (version == 0))
 
-    def delete(self, key: bytes, main: int, seal: int) -> None:
-        """Add the deletion of a live key."""
-        self._live.remove([key])
-        self._dead.add(key)
-        self._add_deletion(key, main, seal)
-
-    def delete_run(self, keys: list[bytes], main: int, seals: list[int]) -> None:
-        """Add deletions of live keys that follow each other."""
-        if not keys:
-            return
+    def delete(self, keys: list[bytes], main: int, seals: list[int]) -> None:
+        """Add the deletions of sorted live keys."""
+        self.last = main
         self._live.remove(keys)
         self._dead.update(keys)
+        self._deleted.extend(keys, main)
+        newest, pasts = self._newest, self._past
         for key, seal in zip(keys, seals, strict=True):
-            self._add_deletion(key, main, seal)
-
-    def _add_deletion(self, key: bytes, main: int, seal: int) -> None:
-        """Make a deletion the newest revision of a key."""
-        self.last = main
-        self._deleted.add(key, main)
-        old_main, old_seal, _, _ = self._newest[key]
-        past = self._past.get(key)
-        if past is None:
-            self._past[key] = bytearray(_pack(old_main, old_seal * 2))
-        else:
-            past += _pack(old_main, old_seal * 2)
-        self._newest[key] = (main, seal, 0, 0)
+            old_main, old_seal, _, _ = newest[key]
+            newest[key] = (main, seal, 0, 0)
+            past = pasts.get(key)
+            if past is None:
+                pasts[key] = bytearray(_pack(old_main, old_seal * 2))
+                self._compactable.append(key)
+            else:
+                past += _pack(old_main, old_seal * 2)
 
     def restore(self, rows: Iterable[tuple[bytes, Record]], compacted: int) -> None:
         """Add rows in the order of their revisions, to a store with this compact revision."""
@@ -167,8 +173,12 @@ class KeyIndex:
                 older = past.get(key)
                 if older is None:
                     past[key] = bytearray(entry)
+                    if was_alive:
+                        self._compactable.append(key)
                 else:
                     older += entry
+            elif not record[3]:
+                self._compactable.append(key)
             if main > compacted and was_alive != (record[3] != 0):
                 (self._deleted if was_alive else self._created).add(key, main)
         self.last = main
@@ -309,46 +319,82 @@ class KeyIndex:
 
     # -- Compaction
 
-    def begin_compaction(self, revision: int) -> list[bytes]:
-        """Return the keys that a compaction must examine: those with older revisions or deleted.
+    def compact(
+        self, revision: int, limit: int, repeated: list[bytes]
+    ) -> Iterator[tuple[int, list[bytes]]]:
+        """Drop the revisions before `revision` that it cannot see, in slices.
 
-        A key may be listed twice.  Ranges before `revision` cannot be counted from now on.
+        Yields the work of each slice, and the row keys of what it has dropped.  A full slice has
+        the work `limit`: it examines so many keys, or drops twice as many revisions.
+
+        Each key loses its oldest revisions first.  The index may change between slices.
+        Ranges before `revision` cannot be counted from the first slice on.
+
+        Keys that `revision` itself has changed twice are added to `repeated`.  The caller must run
+        all slices, and then pass each of these keys to `compact_repeated`.
         """
-        self._created.drop_through(revision)
-        self._deleted.drop_through(revision)
         self.sizes.drop_before(revision)
-        return [*self._past, *self._dead]
+        for journal in (self._created, self._deleted):
+            for _ in journal.drop_through(revision):
+                yield limit, []
+        left = len(self._compactable)  # keys that come later have nothing to drop
+        while left:
+            examined, rows = self._compact_keys(revision, min(left, limit), 2 * limit, repeated)
+            left -= examined
+            yield max(examined, len(rows) // 2), rows
 
-    def compact(self, key: bytes, revision: int, limit: int) -> list[KeyRevision]:
-        """Remove revisions of `key` that cannot be read at or after `revision`, and return them.
+    def _compact_keys(
+        self, revision: int, keys: int, max_rows: int, repeated: list[bytes]
+    ) -> tuple[int, list[bytes]]:
+        """Compact the next keys.  Returns how many of them are finished, and the row keys."""
+        newest, pasts, queue = self._newest, self._past, self._compactable
+        gone, max_bytes = bytearray(), max_rows * _PAST_BYTES
+        deleted: list[bytes] = []
+        examined = 0
+        while examined < keys and (room := max_bytes - len(gone)) > 0:
+            key = queue.popleft()
+            main, seal, _, version = newest[key]
+            past = pasts.get(key, _NO_PAST)
+            size, is_repeated = len(past), False
+            if main >= revision:
+                size, is_repeated = _hidden_bytes(past, main, revision)
+            if size > room:
+                gone += past[:room]
+                del past[:room]  # a bytearray is cut in front without copying the rest
+                queue.appendleft(key)
+                break
+            examined += 1
+            if size < len(past):
+                gone += past[:size]
+                del past[:size]
+                (repeated if is_repeated else queue).append(key)
+                continue
+            gone += pasts.pop(key, _NO_PAST)
+            if version:
+                continue
+            if main < revision:
+                gone += _pack(main, seal * 2 + 1)
+                del newest[key]
+                deleted.append(key)
+            else:  # a watch may still begin with this deletion
+                queue.append(key)
+        self._dead.remove(sorted(deleted))
+        return examined, _row_keys(gone)
 
-        Of the revisions at or before `revision` the newest stays, and older ones are removed.  If
-        the newest is a deletion it is removed as well, unless it happened at `revision` itself: a
-        watch may begin there.  At most `limit` revisions are removed, the oldest first.  If that
-        many were returned, call again.
-        """
-        newest = self._newest.get(key)
-        if newest is None:
-            return []
-        past = self._past.get(key)
-        gone: list[KeyRevision] = []
-        if past is not None:
-            older = _until(past, revision)
-            if older and newest[0] > revision and _survives(_unpack(past, older - 1), revision):
-                older -= 1
-            cut = min(older, limit)
-            gone = [_unpack(past, at) for at in range(cut)]
-            del past[: cut * _PAST_BYTES]  # a bytearray is cut in front without copying the rest
-            if not past:
-                del self._past[key]
-            for main, seal, _ in gone:
-                if main == revision and sub_of(seal) < self.sizes.get(main):
-                    self.sizes.set(main, sub_of(seal))  # that revision has changed the key twice
-        if newest[3] == 0 and newest[0] < revision and len(gone) < limit:
-            gone.append((newest[0], newest[1], True))
-            del self._newest[key]
-            self._dead.remove([key])
-        return gone
+    def compact_repeated(self, key: bytes, revision: int) -> list[bytes]:
+        """Drop all but the last change of `key` at `revision`, and return their row keys."""
+        main, _, _, version = self._newest[key]
+        past = self._past[key]
+        size = (_until(past, revision) - (main > revision)) * _PAST_BYTES
+        _, seal, _ = _unpack(past, 0)
+        self.sizes.set(revision, min(sub_of(seal), self.sizes.get(revision)))
+        rows = _row_keys(past[:size])
+        del past[:size]
+        if past or not version:
+            self._compactable.append(key)
+        if not past:
+            del self._past[key]
+        return rows
 
 
 def _until(past: bytearray, revision: int) -> int:
@@ -362,7 +408,25 @@ def _unpack(past: bytearray, at: int) -> KeyRevision:
     return main, seal >> 1, bool(seal & 1)
 
 
-def _survives(entry: KeyRevision, revision: int) -> bool:
-    """Return whether the newest revision at or before a compaction survives it."""
-    main, _, dead = entry
-    return not dead or main == revision
+def _hidden_bytes(past: bytearray, newest: int, revision: int) -> tuple[int, bool]:
+    """Return the bytes of the packed revisions before `revision` that it cannot see.
+
+    The second result is whether `revision` has changed the key twice.  `newest` is the main
+    revision of the key's record, and is not below `revision`.
+    """
+    numbers = memoryview(past).cast("q")
+    mains = numbers[::2]
+    before = bisect_left(mains, revision)
+    changes = bisect_right(mains, revision, before) - before + (newest == revision)
+    is_last_visible = before and not changes and not numbers[2 * before - 1] & 1
+    return (before - is_last_visible) * _PAST_BYTES, changes > 1
+
+
+def _row_keys(packed: bytearray) -> list[bytes]:
+    """Return the row keys of packed revisions."""
+    return [
+        tombstone_key(main, seal >> _SUB_SHIFT)
+        if seal & 1
+        else pack_row_key(main, b"_", seal >> _SUB_SHIFT)
+        for main, seal in _PAST.iter_unpack(packed)
+    ]

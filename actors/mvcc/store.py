@@ -127,6 +127,7 @@ class Store:
         self.previous_compaction: int | None = None
         self.compaction_hashes: dict[int, Hash] = {}  # by revision; see `hash.py`
         self.changes = 0  # in the current step; the next change gets this sub-revision
+        self.put_rows = 0  # since the startup; compactions keep pace with them
         self.has_unpublished = False  # the index is ahead of `revision`; see `begin_unpublished`
         self.step_keys = NO_LIMIT  # keys that one step may read; beyond it, NeedsIncrementalRun
         self.counts = OperationCounts()
@@ -217,9 +218,7 @@ class Store:
 
     def delete_keys(self, keys: Iterable[bytes]) -> None:
         """Delete those of `keys` that are alive, in key order, as one transaction."""
-        for key in sorted(keys):
-            self.delete(key)
-            self.counts.deletes += 1
+        self._delete_if_alive(sorted(keys))
         self.end_revision()
 
     def delete_keys_incrementally(self, keys: Sequence[bytes]) -> Slices[None]:
@@ -228,10 +227,12 @@ class Store:
         for sorted_keys in sort_in_slices(keys, keys):
             yield
             for start in range(0, len(sorted_keys), DELETED_KEYS):
-                for key in sorted_keys[start : start + DELETED_KEYS]:
-                    self.delete(key)
-                    self.counts.deletes += 1
+                self._delete_if_alive(sorted_keys[start : start + DELETED_KEYS])
                 yield
+
+    def _delete_if_alive(self, keys: list[bytes]) -> None:
+        self.counts.deletes += len(keys)
+        self._delete_sorted(list(filter(self.is_alive, keys)))
 
     # -- Reading
 
@@ -316,6 +317,7 @@ class Store:
         """Put a key as part of the current revision."""
         main, sub = self.revision + 1, self.changes
         self.changes = sub + 1
+        self.put_rows += 1
         old = self.index.get(key)
         create, version = (old[2], old[3] + 1) if old is not None and old[3] else (main, 1)
         self.counts.put_bytes += len(key) + len(value)
@@ -375,7 +377,7 @@ class Store:
                 raise StepLimitExceeded
             self.counts.ranges += 1
             previous = b"".join(rows)
-        self._delete_run(keys)
+        self._delete_sorted(keys)
         # Field 2, deleted, and field 3, prev_kvs.
         return b"\x10" + encode_length(len(keys)) + previous if keys else b""
 
@@ -393,7 +395,7 @@ class Store:
                 previous += rows
                 keys = keys[: len(rows)]
             deleted += len(keys)
-            self._delete_run(keys)
+            self._delete_sorted(keys)
             yield
         return b"".join([b"\x10", encode(deleted), *previous]) if deleted else b""
 
@@ -406,35 +408,27 @@ class Store:
         rows = read_rows(self.backend, records, NO_LIMIT if whole else SLICE_BYTES)
         return [b"\x1a%b%b" % (encode(len(row)), row) for row in rows]
 
-    def _delete_run(self, keys: list[bytes]) -> None:
-        """Delete live keys that follow each other in the index."""
-        main, sub = self.revision + 1, self.changes
-        self.changes = sub + len(keys)
-        if len(keys) == 1:
-            self.index.delete(keys[0], main, self._write_tombstone(keys[0], main, sub))
-            return
-        seals = [self._write_tombstone(key, main, at) for at, key in enumerate(keys, sub)]
-        self.index.delete_run(keys, main, seals)
-
     def delete(self, key: bytes) -> None:
         """Delete a key if it is alive."""
-        record = self.index.get(key)
-        if record is None or not record[3]:
-            return
-        main, sub = self.revision + 1, self.changes
-        self.changes = sub + 1
-        self.index.delete(key, main, self._write_tombstone(key, main, sub))
+        if self.is_alive(key):
+            self._delete_sorted([key])
 
-    def _write_tombstone(self, key: bytes, main: int, sub: int) -> int:
-        """Write the row and the event of a deletion, detach its key, and return its seal."""
-        keyvalue = encode_tombstone(key)
-        self.backend.put_row(tombstone_key(main, sub), keyvalue)
-        if self.change_feed.is_active:
-            self.change_feed.add(Event(main, sub, key, keyvalue, True))
-        lease = self.leases.lease_of(key)
-        if lease:
-            self.leases.detach(lease, key)
-        return seal_of(sub, keyvalue)
+    def _delete_sorted(self, keys: list[bytes]) -> None:
+        """Delete sorted live keys as part of the current revision."""
+        if not keys:
+            return
+        main, first = self.revision + 1, self.changes
+        self.changes = first + len(keys)
+        feed, leases, seals = self.change_feed, self.leases, []
+        for sub, key in enumerate(keys, first):
+            keyvalue = encode_tombstone(key)
+            seals.append(seal_of(sub, keyvalue))
+            self.backend.put_row(tombstone_key(main, sub), keyvalue)
+            if feed.is_active:
+                feed.add(Event(main, sub, key, keyvalue, True))
+            if lease := leases.lease_of(key):
+                leases.detach(lease, key)
+        self.index.delete(keys, main, seals)
 
     def end_revision(self) -> None:
         """Close the current step.  If it changed something, the store has a new revision."""

@@ -109,7 +109,7 @@
 #corrupt-check-time: 0s  # Time between comparisons of members' data (0: never).
 #compact-hash-check-time: 1m0s  # Time between comparisons of compaction hashes.
 #compaction-batch-limit: 1000  # Keys examined in one step of a compaction.
-#compaction-sleep-interval: 10ms  # Pause between steps of a compaction.
+#compaction-sleep-interval: 10ms  # Pause between steps of a compaction. Unless set, it is skipped under heavy writes.
 #watch-progress-notify-interval: 10m0s  # Time between progress notifications.
 #bootstrap-defrag-threshold-megabytes: 0  # Defragment at startup if that frees at least this many megabytes.
 #force-new-cluster: false  # Start a one-member cluster from existing data.

@@ -36,7 +36,7 @@ from trioetcd.actors.apply import actor as apply
 from trioetcd.actors.apply import quotas
 from trioetcd.actors.apply.applier import Applier
 from trioetcd.actors.backup.layout import History
-from trioetcd.actors.mvcc import change_feed, store
+from trioetcd.actors.mvcc import change_feed, compaction, store
 from trioetcd.actors.mvcc import txn as transactions
 from trioetcd.actors.raft.core import progress
 from trioetcd.actors.raft.core.config import Config
@@ -118,6 +118,9 @@ class SmallSteps(Feature):
         self._patch(transactions, "SLICE_KEYS", 1)
         self._patch(transactions, "SLICE_OPERATIONS", 1)
         self._patch(store, "DELETED_KEYS", 1)
+        self._patch(apply, "COMPACTED_KEYS", 2)
+        self._patch(compaction, "WAITING_ROWS", 5)
+        self._patch(compaction, "LEAD_PUTS", 0)
         self._after(Applier, "finish", self._count)
         return members
 

@@ -196,10 +196,10 @@ def work(monkeypatch: pytest.MonkeyPatch) -> Counter[str]:
     count(Backend, "scan", "bytes", scanned)
     count(Backend, "row", "bytes", lambda row, *_: len(row or b""))
     count(Backend, "rows_up_to", "bytes", lambda rows, *_: sum(len(row or b"") for row in rows))
-    for name in ("keys", "all_keys", "records", "begin_compaction"):
+    for name in ("keys", "all_keys", "records"):
         count(KeyIndex, name, "keys", lambda keys, *_: len(keys))
-    for name in ("at", "compact"):
-        count(KeyIndex, name, "keys", lambda *_: 1)
+    count(KeyIndex, "at", "keys", lambda *_: 1)
+    count(KeyIndex, "_compact_keys", "keys", lambda result, *_: result[0])
     return counts
 
 

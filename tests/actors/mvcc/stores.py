@@ -2,10 +2,11 @@
 
 from trioetcd.actors.backend.backend import Backend
 from trioetcd.actors.backend.engine import MemoryEngine
-from trioetcd.actors.mvcc.compaction import Compaction
+from trioetcd.actors.mvcc.compaction import BackgroundCompaction, Compaction, CompactionTimes
 from trioetcd.actors.mvcc.hash import KVHash
 from trioetcd.actors.mvcc.store import Store
 from trioetcd.wire.pb import etcdserverpb
+from trioetcd.wire.support.log import NullLog
 
 
 class FakeLeases:
@@ -75,10 +76,14 @@ def compact(store: Store, revision: int) -> None:
     store.apply_compaction(etcdserverpb.CompactionRequest(revision=revision))
 
 
+def compactor(store: Store) -> BackgroundCompaction:
+    return BackgroundCompaction(store, CompactionTimes(), lambda: 0.0, NullLog())
+
+
 def clean(store: Store, keys: int = 1000) -> None:
     while store.is_compaction_due:
-        run = Compaction(store)
-        while run.step(keys):
+        run = Compaction(store, keys)
+        while run.step():
             pass
 
 

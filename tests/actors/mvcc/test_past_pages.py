@@ -5,18 +5,11 @@ import random
 import pytest
 
 from tests.actors.mvcc.model import Model
-from tests.actors.mvcc.stores import compact, delete, new_store, put, reopened
+from tests.actors.mvcc.stores import compact, compactor, delete, new_store, put, reopened
 from trioetcd.actors.mvcc import index, ranges
 from trioetcd.actors.mvcc.chunk_cursor import ChunkCursor
-from trioetcd.actors.mvcc.compaction import BackgroundCompaction, CompactionTimes
 from trioetcd.actors.mvcc.step_limits import run_to_end
-from trioetcd.actors.mvcc.store import Store
 from trioetcd.wire.pb import etcdserverpb as pb
-from trioetcd.wire.support.log import NullLog
-
-
-def compactor(store: Store) -> BackgroundCompaction:
-    return BackgroundCompaction(store, CompactionTimes(), lambda: 0.0, NullLog())
 
 
 class World:

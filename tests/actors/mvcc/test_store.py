@@ -7,9 +7,9 @@ from hypothesis.stateful import RuleBasedStateMachine, initialize, invariant, pr
 
 from tests.actors.mvcc.model import KV, Model
 from tests.actors.mvcc.stores import (
-    clean,
     commit,
     compact,
+    compactor,
     delete,
     get,
     hash_of,
@@ -19,7 +19,6 @@ from tests.actors.mvcc.stores import (
 )
 from tests.actors.mvcc.transactions import apply_txn
 from trioetcd.actors.mvcc.change_feed import FEW_CHANGES
-from trioetcd.actors.mvcc.compaction import Compaction
 from trioetcd.wire.errors import Compacted, FutureRevision, KeyNotFound, LeaseNotFound
 from trioetcd.wire.pb import etcdserverpb, mvccpb
 
@@ -38,6 +37,7 @@ class StoreAgreesWithModel(RuleBasedStateMachine):
     @initialize()
     def start(self) -> None:
         self.store = new_store()
+        self.compactor = compactor(self.store)
         self.model = Model()
 
     @rule(key=KEYS, value=VALUES, lease=st.sampled_from([0, 0, 7, 8, 9]))
@@ -131,10 +131,12 @@ class StoreAgreesWithModel(RuleBasedStateMachine):
             return
         compact(self.store, revision)
         self.model.compacted = revision
-        if finish:
-            clean(self.store, keys)
-        else:
-            Compaction(self.store).step(keys)
+        while self.compactor.step(keys) and finish:
+            pass
+
+    @rule()
+    def continue_the_compaction(self) -> None:
+        self.compactor.step(1)
 
     @rule(behind=st.integers(0, 8), limit=st.integers(1, 5))
     def read_events(self, behind: int, limit: int) -> None:
@@ -171,12 +173,14 @@ class StoreAgreesWithModel(RuleBasedStateMachine):
 
     @rule()
     def hash_is_the_same_after_a_restart(self) -> None:
-        clean(self.store)
+        while self.compactor.step(1000):
+            pass
         assert hash_of(reopened(self.store)) == hash_of(self.store)
 
     @rule()
     def restart(self) -> None:
         self.store = reopened(self.store)
+        self.compactor = compactor(self.store)
 
     @rule()
     def commit(self) -> None:

@@ -125,8 +125,8 @@ class World:
 
     def compact(self, revision: int, *, clean: bool = True) -> None:
         self.store.apply_compaction(etcdserverpb.CompactionRequest(revision=revision))
-        compaction = Compaction(self.store)
-        while clean and compaction.step(100):
+        compaction = Compaction(self.store, 100)
+        while clean and compaction.step():
             pass
 
     def settle(self) -> None:

@@ -2,7 +2,7 @@
 
 from functools import partial
 
-from tests.sim.faults import disks, links, moments, processes, volumes
+from tests.sim.faults import compactions, disks, links, moments, processes, volumes
 from tests.sim.faults.injector import Kind
 
 FAULTS = {
@@ -19,6 +19,10 @@ FAULTS = {
         favoured_share=0.85,
     ),
     "untimely-wipe": Kind(volumes.wipe_untimely, voters=3, aimed=1),
+    "crash-in-compaction": Kind(compactions.crash_during_compaction, voters=3, aimed=1),
+    "damage-in-compaction": Kind(
+        compactions.damage_during_compaction, voters=3, excludes="real-storage"
+    ),
     "power-loss": Kind(processes.lose_power),
     "torn-write": Kind(processes.lose_power_during_write),
     "kill": Kind(processes.kill),

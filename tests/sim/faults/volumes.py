@@ -20,7 +20,7 @@ from trioetcd.actors.wal.log_end import LogEnd
 
 
 @asynccontextmanager
-async def _losing_data(fault: Fault, among: Iterable[FaultyMember]) -> AsyncIterator[FaultyMember]:
+async def losing_data(fault: Fault, among: Iterable[FaultyMember]) -> AsyncIterator[FaultyMember]:
     """Choose the one member that may be without its data, and wait for its recovery afterwards."""
     if fault.injector.without_data is not None:
         raise NoVictim
@@ -37,23 +37,27 @@ async def flip_bit(fault: Fault) -> None:
     A running member gets so many that its clients are likely to ask for a damaged row.  If they
     do not, the member is made to check its database.
     """
-    async with _losing_data(fault, fault.cluster.members) as member:
-        fault.measure(lambda: member.recoveries)
-        node = member.node
-        if fault.rng.random() < 0.3:
-            async with fault.downtime(member, member.kill):
-                member.flip_bit(KEY)
-            return
-        with trio.move_on_after(STEP_SECONDS), suppress(ActorStopped):
-            await node.parts.backend.flush()  # clients mostly read the newest rows
-        fault.cluster.observer.look()  # or it would be the one to find the damage
-        if member.node is node and member.flip_bit(MEMBERS):
-            member.alter_rows()
-            fault.in_place.set()
-            await until(lambda: member.node is not node or not member.is_intact, 1.0)
-            if member.node is node and not fault.took_effect():
-                node.parts.backend.suspect()
-            await until(lambda: fault.took_effect() or member.node is not node, math.inf)
+    async with losing_data(fault, fault.cluster.members) as member:
+        await flip_bits_of(fault, member)
+
+
+async def flip_bits_of(fault: Fault, member: FaultyMember) -> None:
+    fault.measure(lambda: member.recoveries)
+    node = member.node
+    if fault.rng.random() < 0.3:
+        async with fault.downtime(member, member.kill):
+            member.flip_bit(KEY)
+        return
+    with trio.move_on_after(STEP_SECONDS), suppress(ActorStopped):
+        await node.parts.backend.flush()  # clients mostly read the newest rows
+    fault.cluster.observer.look()  # or it would be the one to find the damage
+    if member.node is node and member.flip_bit(MEMBERS):
+        member.alter_rows()
+        fault.in_place.set()
+        await until(lambda: member.node is not node or not member.is_intact, 1.0)
+        if member.node is node and not fault.took_effect():
+            node.parts.backend.suspect()
+        await until(lambda: fault.took_effect() or member.node is not node, math.inf)
 
 
 async def truncate_log(fault: Fault) -> None:
@@ -63,7 +67,7 @@ async def truncate_log(fault: Fault) -> None:
     """
     await until(lambda: all(any(recorded_log_end(one)) for one in fault.cluster.members), 1.0)
     async with (
-        _losing_data(fault, fault.cluster.members) as member,
+        losing_data(fault, fault.cluster.members) as member,
         fault.downtime(member, member.kill),
     ):
         fault.measure(lambda: member.recoveries)
@@ -89,7 +93,7 @@ def recorded_log_end(member: FaultyMember) -> LogEnd:
 
 async def wipe(fault: Fault) -> None:
     async with (
-        _losing_data(fault, fault.cluster.voters) as member,
+        losing_data(fault, fault.cluster.voters) as member,
         fault.downtime(member, member.lose_power),
     ):
         fault.measure(lambda: member.recoveries)
@@ -97,13 +101,13 @@ async def wipe(fault: Fault) -> None:
 
 
 async def wipe_untimely(fault: Fault) -> None:
-    async with _losing_data(fault, fault.cluster.voters) as member:
+    async with losing_data(fault, fault.cluster.voters) as member:
         await _swap_volume(fault, member, lambda: Image({}, None))
 
 
 async def roll_back(fault: Fault) -> None:
     """Put back an earlier copy of a member's log and database, once the member can notice that."""
-    async with _losing_data(fault, fault.cluster.voters) as member:
+    async with losing_data(fault, fault.cluster.voters) as member:
         copy, end = Image.of(member), member.node.parts.storage.log_writer.end
         await write_through(fault.cluster, [member], 2, STEP_SECONDS)
         await until(lambda: recorded_log_end(member) > end, STEP_SECONDS)
@@ -124,7 +128,7 @@ def rolled_back(member: FaultyMember, copy: Image) -> Image:
 
 async def bring_back_old_volume(fault: Fault) -> None:
     """Let a member recover on an empty volume, and then give it the old volume again."""
-    async with _losing_data(fault, fault.cluster.voters) as member:
+    async with losing_data(fault, fault.cluster.voters) as member:
         async with fault.downtime(member, member.kill):
             old = Image.of(member)
             member.replace_disk(member.settings)
@@ -158,7 +162,7 @@ async def replace_member(fault: Fault) -> None:
     operator = MemberReplacer(
         cluster.members, cluster.network, fault.rng, cluster.trace, cluster.user and ROOT
     )
-    async with _losing_data(fault, cluster.members) as member:
+    async with losing_data(fault, cluster.members) as member:
         fault.measure(lambda: member.boots)
         fault.in_place.set()
         held.append(member)

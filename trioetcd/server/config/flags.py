@@ -390,7 +390,7 @@ CHECKS = section(
     seconds(
         "compaction-sleep-interval",
         0.01,
-        "Pause between steps of a compaction.",
+        "Pause between steps of a compaction. Unless set, it is skipped under heavy writes.",
         experimental("compaction-sleep-interval"),
     ),
     OF_FIELDS["watch-progress-notify-interval"],

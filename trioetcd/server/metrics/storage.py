@@ -193,7 +193,7 @@ def compaction(times: CompactionTimes, unix_seconds: float) -> Iterator[Family]:
     )
     yield histogram(
         "etcd_debugging_mvcc_index_compaction_pause_duration_milliseconds",
-        "How long it took to find what to compact.",
+        "How long a step of a compaction took to find what to remove.",
         times.indexed,
     )
 

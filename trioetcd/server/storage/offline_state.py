@@ -73,8 +73,8 @@ class OfflineState:
     def compact(self) -> None:
         """Remove the rows that the applied compactions have made unreadable."""
         while self.state.store.is_compaction_due:
-            compaction = Compaction(self.state.store)
-            while compaction.step(COMPACTED_KEYS):
+            compaction = Compaction(self.state.store, COMPACTED_KEYS)
+            while compaction.step():
                 self._commit_if_full()
 
     def commit(self) -> None:
