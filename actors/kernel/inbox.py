@@ -54,8 +54,9 @@ class Inbox:
     emptied the channel; this keeps them in order. A step that returns a continuation or fails
     leaves that to the actor's task, and no further step runs before the task has dealt with it.
 
-    Invariant: at most `calls` calls, `packets` packets and one notice of each type wait. These
-    limits bound the channel, whose single capacity could not tell the three kinds apart.
+    Invariant: at most `calls` calls, `packets` packets and one notice of each type wait, apart
+    from those of `send_beyond_limit`. These limits bound the channel, whose single capacity could
+    not tell the three kinds apart.
     """
 
     def __init__(
@@ -114,7 +115,15 @@ class Inbox:
 
     def try_send(self, message: Call[Any], *, inline: bool = False) -> bool:
         """Send a call without waiting; returns False if the inbox is full or closed."""
-        if self.closed or self._calls >= self._max_calls:
+        return self._calls < self._max_calls and self.send_beyond_limit(message, inline=inline)
+
+    def send_beyond_limit(self, message: Call[Any], *, inline: bool = False) -> bool:
+        """Send a call even if the inbox is full; returns False if it is closed.
+
+        This is for a sender that limits its calls itself, and needs them to keep their order.
+        Senders that wait for capacity go on in any order.
+        """
+        if self.closed:
             return False
         self._calls += 1
         message.reply.opened(self._unanswered)

@@ -13,6 +13,7 @@ from tests.server.node.caller import Caller, Nobody
 from trioetcd.actors.kernel import InlineExecutor
 from trioetcd.actors.mvcc.ranges import Reading
 from trioetcd.actors.mvcc.store import Store
+from trioetcd.actors.raft.actor import INBOX_CALLS, ReadIndex
 from trioetcd.actors.raft.reads import ReadIndexes
 from trioetcd.server.api.pipeline.dispatcher import SHARED_READ_SECONDS
 from trioetcd.server.config.node_settings import NodeSettings
@@ -215,6 +216,22 @@ async def test_the_writes_of_a_connection_keep_their_order(autojump_clock):
         found = await Caller(node).get(b"\0", b"\0")
         # The deletion of a/1 has the revision 5.
         assert {kv.key: kv.mod_revision for kv in found.kvs} == {b"b": 3, b"lock/7": 4, b"c": 6}
+
+
+async def test_writes_keep_their_order_while_the_inbox_of_raft_is_full(autojump_clock):
+    async with open_node() as node:
+        await fill(node)
+        for _ in range(INBOX_CALLS):
+            assert node.parts.raft.inbox.try_send(ReadIndex())
+        connection = Connection(node)
+        for number in range(20):
+            connection.submit((PUT[0], pb.PutRequest(key=b"b", value=b"%d" % number)))
+            node.parts.dispatcher.flush()
+        await wait_all_tasks_blocked()
+        revisions = [pb.PutResponse.FromString(one).header.revision for one in connection.results]
+        assert revisions == list(range(3, 23))
+        values = [(await Caller(node).get(b"b", revision=at)).kvs[0].value for at in revisions]
+        assert values == [b"%d" % number for number in range(20)]
 
 
 async def test_a_lock_is_not_taken_for_a_call_that_has_closed_before_the_flush(autojump_clock):

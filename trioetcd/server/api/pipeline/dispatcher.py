@@ -185,7 +185,7 @@ class ProposalsDispatcher:
             self._nursery.start_soon(self._queues.run)
             task_status.started()
             try:
-                await self.pending.run(self._nursery)
+                await self.pending.run()
             finally:
                 self._nursery = None
 

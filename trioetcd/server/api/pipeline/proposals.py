@@ -159,7 +159,6 @@ class PendingProposals:
         self._entries: list[bytes] = []  # of the next batch
         self._calls: list[UnaryCall] = []
         self._charges: list[_Charge] = []
-        self._nursery: trio.Nursery | None = None  # while it runs
         # Proposed batches, oldest first.  The timing object of a batch also identifies it.
         self._open: dict[ProposalTiming, tuple[list[UnaryCall], list[_Charge]]] = {}
 
@@ -176,7 +175,11 @@ class PendingProposals:
         self._charges.append((client, cost, len(calls)))
 
     def propose(self) -> None:
-        """Send the batch to raft; from a task if its inbox is full."""
+        """Send the batch to raft.
+
+        It never waits for room in raft's inbox, where the next batch could overtake it.  The
+        windows of `write_queues.py` limit the batches instead.
+        """
         entries, calls, charges = self._entries, self._calls, self._charges
         if not calls:
             return  # it was proposed for another connection
@@ -185,19 +188,8 @@ class PendingProposals:
         self._open[timing] = calls, charges
         reply = Reply(partial(self._applied, timing), partial(self._refused, timing))
         message = Propose(entries, timing, callers=calls, reply=reply)
-        if self._raft.inbox.try_send(message, inline=self._raft.is_quiet):
-            return
-        if self._nursery is None:
+        if not self._raft.inbox.send_beyond_limit(message, inline=self._raft.is_quiet):
             reply.refuse(Stopped())
-        else:
-            self._nursery.start_soon(self._send, message)
-
-    async def _send(self, message: Propose) -> None:
-        try:
-            with trio.move_on_after(self._proposals.timeout):  # then `run` refuses its calls
-                await self._raft.inbox.send(message)
-        except ActorStopped as stopped:
-            message.reply.refuse(stopped)
 
     def _close(self, timing: ProposalTiming, entry_seconds: float = 0.0) -> list[UnaryCall]:
         """Remove a batch and reopen the windows; return its calls if it was open.
@@ -252,18 +244,14 @@ class PendingProposals:
         if seconds > self._slow.request_seconds:
             self._slow.proposals(calls, results, timing)
 
-    async def run(self, nursery: trio.Nursery) -> None:
+    async def run(self) -> None:
         """Answer proposals that time out; they may still be applied later."""
-        self._nursery = nursery
-        try:
-            while True:
-                now = trio.current_time()
-                self._refuse_late(now)
-                # Later proposals have later deadlines.
-                first = next((timing.received for timing in self._open), now)
-                await trio.sleep_until(first + self._proposals.timeout)
-        finally:
-            self._nursery = None
+        while True:
+            now = trio.current_time()
+            self._refuse_late(now)
+            # Later proposals have later deadlines.
+            first = next((timing.received for timing in self._open), now)
+            await trio.sleep_until(first + self._proposals.timeout)
 
     def _refuse_late(self, now: float) -> None:
         while self._open:
