@@ -48,6 +48,13 @@ class Space(NamedTuple):
     device: int  # the same for all of its directories
 
 
+class Stamp(NamedTuple):
+    """What the system knows of a file, and what no program can give to a copy of it."""
+
+    inode: int
+    changed_at: float  # its content, name, mode or owner; on the clock of its file system
+
+
 class WritableFile(Protocol):
     """A file that is written from a position on."""
 
@@ -120,6 +127,8 @@ class Disk(Protocol):
 
     def open(self, path: str) -> ReadableFile: ...
 
+    def stamp(self, path: str) -> Stamp: ...
+
     def rename(self, old: str, new: str) -> None:
         """Rename a file or directory. It gets the mode and owner of a file it replaces."""
         ...
@@ -191,6 +200,10 @@ class RealDisk:
 
     def open(self, path: str) -> RealReader:
         return RealReader(path)
+
+    def stamp(self, path: str) -> Stamp:
+        status = os.stat(path)
+        return Stamp(status.st_ino, status.st_ctime)
 
     def rename(self, old: str, new: str) -> None:
         durable_files.replace_file(old, new)

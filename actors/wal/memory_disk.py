@@ -6,7 +6,7 @@ Everything is lost when the member exits, so nothing is synced.
 import errno
 import os.path
 
-from trioetcd.actors.wal.disk import DataDirLocked, Space
+from trioetcd.actors.wal.disk import DataDirLocked, Space, Stamp
 
 
 class FileContent:
@@ -51,6 +51,10 @@ class FileTree[C: FileContent]:
 
     def open(self, path: str) -> MemoryReader:
         return MemoryReader(self._content(path))
+
+    def stamp(self, path: str) -> Stamp:
+        """No other program can replace a file in memory, so one stamp serves for all."""
+        return Stamp(0, 0.0)
 
     def rename(self, old: str, new: str) -> None:
         if not any(is_under(name, old) for name in (*self._files, *self._directories)):

@@ -12,7 +12,7 @@ from tests.promises.history import COMMITS
 from tests.promises.members import PATIENCE, client_of, replace
 from tests.system.cluster import Cluster, Member, cluster_of
 from trioetcd.actors.lease.soft_checkpoints import ROUND_SECONDS
-from trioetcd.server.storage.lease_file import SAVE_SECONDS
+from trioetcd.server.storage.lease_file import SAVE_SECONDS, WRITE_SECONDS
 from trioetcd.wire.pb import etcdserverpb
 
 pytestmark = [pytest.mark.realtime, pytest.mark.timeout(400)]
@@ -92,6 +92,39 @@ async def test_an_upgrade_and_the_way_back_keep_hashes_and_promises(sources, tmp
             for member in (first, second):
                 await member.end(signal.SIGTERM)
         cluster.check_logs()
+
+
+async def test_a_copy_of_the_data_directory_that_is_put_back_shortens_no_lease(tmp_path: Path):
+    ways = {
+        "new files, which may get the old inodes": "rm -r data && cp -a copy data",
+        "in place": "cp -a copy/. data",
+        "without times": "rm -r data && cp -r copy data",
+        "only the files that differ": "for f in $(cd copy; find . -type f); do "
+        "cmp -s copy/$f data/$f || cp -a copy/$f data/$f; done",
+        "by its name": "rm -r data && mv copy data",
+    }
+
+    async def try_way(name: str, commands: str) -> None:
+        (home := tmp_path / name.replace(" ", "-").replace(",", "")).mkdir()
+        async with cluster_of("trioetcd", home, 1) as cluster:
+            [member] = cluster.members.values()
+            holder = Holder(cluster)
+            await holder.grant()
+            await until_saved(member)
+            await member.end(signal.SIGTERM)
+            await trio.run_process("cp -a data copy", shell=True, cwd=member.home)
+            member.start()
+            assert await holder.left() < TTL - ROUND_SECONDS / 2  # the original still counts
+            await holder.renew()
+            await member.end(signal.SIGTERM)
+            await trio.sleep(WRITE_SECONDS)
+            await trio.run_process(commands, shell=True, cwd=member.home)
+            member.start()
+            assert await holder.left() > TTL - ROUND_SECONDS / 2, name
+
+    async with trio.open_nursery() as nursery:
+        for name, commands in ways.items():
+            nursery.start_soon(try_way, name, commands)
 
 
 @pytest.mark.parametrize("kind", ["etcd-3.4.23", "etcd-3.5.1"])

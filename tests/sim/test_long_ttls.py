@@ -108,6 +108,7 @@ def test_a_startup_follows_the_log_from_the_file_on_even_across_snapshots(is_ren
             await call(cluster, "KV/Put", key=b"k")
         await end(member)
         member.disk.poke(path, saved)
+        member.disk._content(path).pokes = 0  # not a copy: the later saves have failed
         await boot(cluster)
         await (assert_whole if is_renewed else assert_runs_on)(cluster)
 
@@ -129,7 +130,7 @@ def test_a_damaged_file_restarts_the_ttl_and_is_removed(damage: str):
     run_scenario(1, play, members=1, **SLOW)
 
 
-@pytest.mark.parametrize("way", ["put back", "forced", "restored"])
+@pytest.mark.parametrize("way", ["put back", "put back whole", "forced", "restored"])
 def test_data_from_before_a_renewal_get_the_whole_ttl(way: str):
     """The file is from the time of those data, so it still has the checkpoint."""
 
@@ -141,6 +142,8 @@ def test_data_from_before_a_renewal_get_the_whole_ttl(way: str):
         allow_two_histories(cluster)
         if way == "put back":
             copy.put_back(member)
+        elif way == "put back whole":
+            copy.install(member)
         elif way == "forced":
             copy.install(member)
             member.settings = replace(member.settings, force_new_cluster=True)

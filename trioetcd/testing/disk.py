@@ -15,7 +15,7 @@ from collections import Counter
 from fnmatch import fnmatchcase
 from typing import NamedTuple
 
-from trioetcd.actors.wal.disk import DiskFull, Space
+from trioetcd.actors.wal.disk import DiskFull, Space, Stamp
 from trioetcd.actors.wal.memory_disk import FileContent, FileTree, move, put
 from trioetcd.actors.wal.segments import SECTOR_BYTES
 
@@ -62,6 +62,10 @@ class SimulatedDisk(FileTree["_Inode"]):
     def append(self, path: str, offset: int | None) -> _File:
         inode = self._content(path)
         return _File(self, path, inode, inode.size if offset is None else offset)
+
+    def stamp(self, path: str) -> Stamp:
+        """A file that `poke` has written is a copy."""
+        return Stamp(self._content(path).pokes, 0.0)
 
     def rename(self, old: str, new: str) -> None:
         is_directory = old in self._directories
@@ -128,6 +132,7 @@ class SimulatedDisk(FileTree["_Inode"]):
         inode.data, inode.synced = bytearray(data), bytearray(data)
         inode.size = inode.synced_size = len(data)
         inode.dirty.clear()
+        inode.pokes += 1
         self._durable[path] = inode
 
     def flip_bit(self, path: str, offset: int, bit: int = 0) -> None:
@@ -204,6 +209,7 @@ class _Inode(FileContent):
         self.synced = bytearray()
         self.synced_size = 0
         self.dirty: list[tuple[int, int]] = []  # ranges written since the last sync
+        self.pokes = 0
 
     def write(self, offset: int, data: bytes) -> None:
         super().write(offset, data)

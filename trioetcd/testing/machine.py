@@ -17,7 +17,7 @@ import trio
 
 from trioetcd.actors.backend.engine import Engine, MemoryEngine
 from trioetcd.actors.backend.errors import DatabaseDamaged
-from trioetcd.actors.wal.disk import DiskFull, Lock, ReadableFile, Space, WritableFile
+from trioetcd.actors.wal.disk import DiskFull, Lock, ReadableFile, Space, Stamp, WritableFile
 from trioetcd.testing.disk import SimulatedDisk
 
 DATABASE = "member/snap/db"  # the path by which faults name the database
@@ -121,6 +121,9 @@ class Mount:
 
     def open(self, path: str) -> ReadableFile:
         return self._disk.open(path)
+
+    def stamp(self, path: str) -> Stamp:
+        return self._disk.stamp(path)
 
     def rename(self, old: str, new: str) -> None:
         self.touch()

@@ -4,6 +4,11 @@ The file only repeats what the log has said, and counts only next to that log; s
 `actors/lease/soft_checkpoints.py`.  So it may be outdated, missing or damaged, and a failure to
 write it stops nothing.  It exists only while there are soft checkpoints.
 
+If a copy of the whole data directory is put back, the log is as old as the file, and lacks the
+clears of later renewals.  So the file contains its own stamp, and a copy of it does not count.
+
+    8 bytes    the file's inode
+    8 bytes    the time of its creation, as a floating-point number
     8 bytes    the index of a log entry, at or before the database's last one
     8 bytes    the digest of that entry's request
     8 bytes    the term of the checkpoints
@@ -13,8 +18,8 @@ write it stops nothing.  It exists only while there are soft checkpoints.
 """
 
 import os.path
-from collections.abc import Awaitable, Callable
-from contextlib import closing, suppress
+from collections.abc import Awaitable, Callable, Iterator
+from contextlib import closing, contextmanager, suppress
 from dataclasses import dataclass, field
 from itertools import chain, starmap
 from struct import Struct
@@ -24,7 +29,7 @@ from google.protobuf.message import DecodeError
 
 from trioetcd.actors.kernel import Executor
 from trioetcd.actors.lease.soft_checkpoints import Record, Saved, SoftCheckpoints
-from trioetcd.actors.wal.disk import Disk, read_file, write_file
+from trioetcd.actors.wal.disk import Disk, Stamp, read_file, write_file
 from trioetcd.actors.wal.segments import LogCorrupt
 from trioetcd.actors.wal.tail import committed_entries
 from trioetcd.server.errors import describe_os_error
@@ -33,8 +38,11 @@ from trioetcd.wire.support.crc import crc32c
 from trioetcd.wire.support.log import Log
 
 SAVE_SECONDS = 10.0  # between two writes; a startup reads the log of this time again
+# From the creation of the file until it has its name.  If it was changed later, it may be a copy
+# that has got the same inode, since file systems use free inodes again.
+WRITE_SECONDS = 1.0
 
-_HEADER, _LEASE, _CRC = Struct("<QQQq"), Struct("<qq"), Struct("<I")
+_HEADER, _LEASE, _CRC = Struct("<QdQQQq"), Struct("<qq"), Struct("<I")
 
 
 @dataclass
@@ -51,20 +59,23 @@ class LeaseFile:
 
     def resume(self, index: int, term: int) -> bool:
         """Continue the file's checkpoints up to the database's last entry, if possible.  Blocks."""
+        path = self.paths.lease_ttls
         with suppress(OSError, LogCorrupt, DecodeError):
-            if saved := decode(read_file(self.disk, self.paths.lease_ttls)):
+            if saved := decode(read_file(self.disk, path), self.disk.stamp(path)):
                 slices = committed_entries(self.disk, self.paths.wal, saved.index, index, term)
                 with closing(slices):
                     if self.checkpoints.resume(saved, chain.from_iterable(slices)):
                         self._saved = saved
+        if self._saved is not None:
+            # rsync would not replace a file that equals its copy, but would replace the log.
+            with self._warning_of_failure():
+                self._store(self._saved)
         return self._saved is not None
 
     def discard(self) -> None:
         """Remove the file at a startup that does not use it.  Blocks."""
-        try:
+        with self._warning_of_failure():
             remove_lease_file(self.disk, self.paths)
-        except OSError as error:
-            self._warn(error)
 
     def leases_changed(self) -> None:
         if self.checkpoints.has_long_leases:
@@ -78,27 +89,33 @@ class LeaseFile:
             await trio.sleep(SAVE_SECONDS)
             saved = self.checkpoints.save()
             if saved != self._saved and (saved is None or await self.flush() >= saved.index):
-                try:
+                with self._warning_of_failure():
                     await self.executor.run(self._store, saved)
-                except OSError as error:
-                    self._warn(error)
-                else:
                     self._saved, self._has_failed = saved, False
 
     def _store(self, saved: Saved | None) -> None:
         path = self.paths.lease_ttls
+        temporary = f"{path}.tmp"
         if saved is None:
             remove_lease_file(self.disk, self.paths)
         else:
-            write_file(self.disk, path, f"{path}.tmp", [encode(saved)])
+            write_file(self.disk, path, temporary, self._contents(saved, temporary))
 
-    def _warn(self, error: OSError) -> None:
-        if not self._has_failed:
-            self.log.warning(
-                "failed to update the remaining TTLs on disk; long leases may last longer",
-                error=describe_os_error(error),
-            )
-        self._has_failed = True
+    def _contents(self, saved: Saved, path: str) -> Iterator[bytes]:
+        """A generator, so that it runs only once the file exists."""
+        yield encode(saved, self.disk.stamp(path))
+
+    @contextmanager
+    def _warning_of_failure(self) -> Iterator[None]:
+        try:
+            yield
+        except OSError as error:
+            if not self._has_failed:
+                self.log.warning(
+                    "failed to update the remaining TTLs on disk; long leases may last longer",
+                    error=describe_os_error(error),
+                )
+            self._has_failed = True
 
 
 def remove_lease_file(disk: Disk, paths: Paths) -> None:
@@ -108,18 +125,20 @@ def remove_lease_file(disk: Disk, paths: Paths) -> None:
         disk.sync_directory(paths.member)
 
 
-def encode(saved: Saved) -> bytes:
+def encode(saved: Saved, created: Stamp) -> bytes:
     record = saved.record
-    header = _HEADER.pack(saved.index, saved.digest, record.term, record.clock)
+    header = _HEADER.pack(*created, saved.index, saved.digest, record.term, record.clock)
     data = header + b"".join(starmap(_LEASE.pack, record.expiries.items()))
     return data + _CRC.pack(crc32c(data))
 
 
-def decode(file: bytes) -> Saved | None:
-    """Return None if the file is damaged."""
+def decode(file: bytes, stamp: Stamp) -> Saved | None:
+    """Return None if the file is damaged, or if its present stamp may be that of a copy."""
     data, crc = file[: -_CRC.size], file[-_CRC.size :]
     leases = data[_HEADER.size :]
     if not leases or len(leases) % _LEASE.size or crc != _CRC.pack(crc32c(data)):
         return None
-    index, digest, term, clock = _HEADER.unpack_from(data)
+    inode, created_at, index, digest, term, clock = _HEADER.unpack_from(data)
+    if stamp.inode != inode or not 0 <= stamp.changed_at - created_at <= WRITE_SECONDS:
+        return None
     return Saved(index, digest, Record(term, clock, dict(_LEASE.iter_unpack(leases))))
