@@ -83,6 +83,7 @@ ALLOWED: dict[str, dict[str, str]] = {
         "trioetcd/client/bridge/thread.py": "Trio beside a program that blocks",
         "trioetcd/blocking/threads.py": "starts the threads of callbacks and jobs",
         "trioetcd/client/background/caller.py": "runs a job that blocks",
+        "trioetcd/client/background/job_thread.py": "lets such a job wait for its loss",
         "trioetcd/blocking/reopening.py": "threads may open one client at once",
         "trioetcd/blocking/reads.py": "waits for a response from a member's thread",
         "trioetcd/client/bridge/limits.py": "identifies the calling thread",

@@ -25,6 +25,7 @@ from typing import Any
 
 import trio
 
+from trioetcd.client.background.job_thread import is_job_thread_of, wait_on_job_thread
 from trioetcd.client.background.work import BackgroundJob, waiting_seconds
 from trioetcd.client.base import BaseClient
 from trioetcd.client.bridge import proxies
@@ -37,7 +38,7 @@ from trioetcd.client.bridge.held_block import HeldBlock, lease_of
 from trioetcd.client.bridge.proxies import Mapped, has_waiting_methods, proxy_class, target_of
 from trioetcd.client.proxy_decorators import Arguments, arguments_of
 from trioetcd.client.recipes.blocks import Startable
-from trioetcd.client.recipes.lock import asking_task
+from trioetcd.client.recipes.lock import Hold, asking_task
 from trioetcd.client.recipes.stm import call_async
 from trioetcd.client.transport.lifetime import Lifetime
 from trioetcd.client.value_stream import open_values
@@ -195,6 +196,16 @@ class Background(Proxy):
         return self._target._work.has_ended or await _call(self._target.wait, seconds)
 
 
+class Held(Proxy):
+    """The proxy of a `Hold` or a `Partition`, which a job's plain function may get."""
+
+    @inspect.markcoroutinefunction
+    @wraps(Hold.wait_lost)
+    def wait_lost(self, timeout: float | timedelta = inf) -> Any:
+        call = partial(self._target.wait_lost, timeout)
+        return wait_on_job_thread(call) if is_job_thread_of(self) else _call(call)
+
+
 class Iteration(Proxy):
     """An async iterator.  After a cancelled `__anext__`, iteration continues without a gap."""
 
@@ -249,6 +260,8 @@ def _proxy_of(kind: type) -> Callable[[Any], Any] | None:
         return StartableBlock if kind is Startable else ValueBlock
     if issubclass(kind, BackgroundJob):
         return proxy_class(kind, Background, _method)
+    if hasattr(kind, "wait_lost"):
+        return proxy_class(kind, Held, _method)
     if not has_waiting_methods(kind):
         return None
     return proxy_class(kind, Collection if hasattr(kind, "__getitem__") else Proxy, _method)

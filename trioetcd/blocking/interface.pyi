@@ -1239,7 +1239,8 @@ class Hold:
     def wait_lost(self, timeout: float | timedelta = ...) -> bool:
         """Wait until `is_lost` is true, for at most `timeout` seconds, and return `is_lost`.
 
-        Use it in place of a sleep between two rounds of work, to stop at once.
+        Use it in place of a sleep between two rounds of work, to stop at once.  In a job's plain
+        function, which runs on a thread, it is an ordinary call with every client.
         """
 
 class Job:
@@ -1411,7 +1412,8 @@ class Partition:
     def wait_lost(self, timeout: float | timedelta = ...) -> bool:
         """Wait until `is_lost` is true, for at most `timeout` seconds, and return `is_lost`.
 
-        Use it in place of a sleep between two rounds of work, to stop at once.
+        Use it in place of a sleep between two rounds of work, to stop at once.  In a job's plain
+        function, which runs on a thread, it is an ordinary call with every client.
         """
 
 class Presence:

@@ -38,8 +38,6 @@ from trioetcd.client.lease import Lease
 from trioetcd.client.proxy_decorators import Arguments, arguments_of, is_held_by_lease
 from trioetcd.client.recipes.blocks import Startable
 from trioetcd.client.recipes.cache import Cache
-from trioetcd.client.recipes.lock import Hold
-from trioetcd.client.recipes.partitions.tenure import Partition
 from trioetcd.client.recipes.settings import Settings
 from trioetcd.client.transport.callers import on_callers_thread
 from trioetcd.client.value_stream import open_values
@@ -65,7 +63,7 @@ def proxy_of(kind: type) -> Callable[[Portal, Any], Any] | None:
     if is_block:
         return partial(StartableBlock if kind is Startable else ValueBlock, blocking)
     if kind is Lease or is_held_by_lease(kind):
-        return _subclass(kind, Held if kind in (Hold, Partition) else Leased)
+        return _subclass(kind, Held if hasattr(kind, "wait_lost") else Leased)
     if kind is BackgroundJob:
         return _subclass(kind, Background)
     if issubclass(kind, BackgroundJob):  # it adds nothing, and its proxy is a subclass too

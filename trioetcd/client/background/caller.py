@@ -14,6 +14,7 @@ from typing import Any
 import trio
 
 from trioetcd.client.annotations import signature_of
+from trioetcd.client.background.job_thread import as_job_thread
 from trioetcd.process import django_connections
 from trioetcd.process.signals import is_in_job
 from trioetcd.wire.support.tasks import split
@@ -65,9 +66,12 @@ class JobCaller:
         if self.is_async:
             await self._await(lambda: self._function(argument), argument)
             return
-        [result] = await trio.to_thread.run_sync(  # Trio refuses a bare coroutine as the result
-            lambda: [self._call_on_thread(argument)], limiter=self._limiter
-        )
+
+        @as_job_thread(argument)
+        def call_plain() -> list[object]:
+            return [self._call_on_thread(argument)]  # Trio refuses a bare coroutine as the result
+
+        [result] = await trio.to_thread.run_sync(call_plain, limiter=self._limiter)
         if inspect.isawaitable(result):
             self.awaits = True
             await self._await(lambda: result, argument)

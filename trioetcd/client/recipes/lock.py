@@ -28,6 +28,7 @@ from typing import Self
 import trio
 
 from trioetcd.client import txn
+from trioetcd.client.background.job_thread import blocks_on_job_thread
 from trioetcd.client.background.work import Work, waiting_seconds
 from trioetcd.client.errors import LeaseLost, log, shown
 from trioetcd.client.kv import KV
@@ -84,10 +85,12 @@ class Hold:
     def _fence(self) -> Fence:
         return Fence(self._kv._endpoints.prefix, self.key, self.token, self.lease.id)
 
+    @blocks_on_job_thread
     async def wait_lost(self, timeout: float | timedelta = inf) -> bool:  # noqa: ASYNC109
         """Wait until `is_lost` is true, for at most `timeout` seconds, and return `is_lost`.
 
-        Use it in place of a sleep between two rounds of work, to stop at once.
+        Use it in place of a sleep between two rounds of work, to stop at once.  In a job's plain
+        function, which runs on a thread, it is an ordinary call with every client.
         """
         seconds = waiting_seconds(timeout)
         until_stopped = nullcontext() if self._work is None else self._work.until_stopped()

@@ -16,6 +16,7 @@ from math import inf
 
 import trio
 
+from trioetcd.client.background.job_thread import blocks_on_job_thread
 from trioetcd.client.background.work import UNWIND_SECONDS, CutOff, Work, waiting_seconds
 from trioetcd.client.errors import log
 from trioetcd.client.kv import KV
@@ -61,10 +62,12 @@ class Partition:
     def _fence(self) -> Fence:
         return Fence(self._kv._endpoints.prefix, self.key, self.token, self.lease.id)
 
+    @blocks_on_job_thread
     async def wait_lost(self, timeout: float | timedelta = inf) -> bool:  # noqa: ASYNC109
         """Wait until `is_lost` is true, for at most `timeout` seconds, and return `is_lost`.
 
-        Use it in place of a sleep between two rounds of work, to stop at once.
+        Use it in place of a sleep between two rounds of work, to stop at once.  In a job's plain
+        function, which runs on a thread, it is an ordinary call with every client.
         """
         seconds = waiting_seconds(timeout)
         with trio.move_on_after(0 if self.is_lost else seconds):
