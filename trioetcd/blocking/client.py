@@ -312,7 +312,7 @@ def open_client(*urls: str | Sequence[str], allow_plain: bool = False, **options
     has_tls = options.get("tls") is not None
     addresses, _ = addresses_and_user(urls, user, has_tls=has_tls, allow_plain=allow_plain)
     check_proxy(with_proxy(RealNetwork(), os.environ), addresses)
-    opening.check_sync_endpoints(options.get("sync_endpoints", False))
+    opening.check_option_types(options.get("sync_endpoints", False), options.get("tls"))
     if options.get("sync_endpoints"):  # a forked child needs the URLs that its parent has learned
         seams = options.get("_seams") or ClientSeams()
         options["_seams"] = replace(seams, known_cluster=KnownCluster(addresses))

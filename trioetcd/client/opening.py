@@ -104,7 +104,7 @@ async def open_client(
     """
     if not is_in_trio():
         raise RuntimeError("this client needs Trio: in an asyncio program, use trioetcd.aio")
-    check_sync_endpoints(sync_endpoints)
+    check_option_types(sync_endpoints, tls)
     seams = _seams or ClientSeams()
     rng = seams.rng or random.Random()
     addresses, login = addresses_and_user(
@@ -161,10 +161,12 @@ def endpoints_factory(tracing: bool | Tracing) -> Callable[..., Endpoints]:
     return partial(TracedEndpoints, Tracing() if tracing is True else tracing)
 
 
-def check_sync_endpoints(value: object) -> None:
-    """Raises TypeError, also for a number, with which Go's client would set an interval."""
-    if not isinstance(value, bool):
-        raise TypeError(f"`sync_endpoints` must be True or False, not {value!r}")
+def check_option_types(sync_endpoints: object, tls: object) -> None:
+    """Raises TypeError for what other clients take: an interval, or a context of `ssl`."""
+    if not isinstance(sync_endpoints, bool):
+        raise TypeError(f"`sync_endpoints` must be True or False, not {sync_endpoints!r}")
+    if not isinstance(tls, TLSSettings | None):
+        raise TypeError(f"`tls` must be a `trioetcd.TLSSettings`, not {type(tls).__name__}")
 
 
 def _credentials_of(login: User) -> Credentials | None:

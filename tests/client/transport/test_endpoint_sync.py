@@ -3,6 +3,7 @@
 import asyncio
 import logging
 import os
+import ssl
 import time
 from contextlib import asynccontextmanager, suppress
 from functools import partial
@@ -257,9 +258,17 @@ def test_asyncio_blocking_and_forked_clients_follow_go_members(kind, tmp_path, m
         new.kill()
 
 
-async def test_an_interval_in_place_of_the_switch_is_refused():
-    with pytest.raises(TypeError, match="True or False"):
-        trioetcd.blocking.open_client("http://127.0.0.1:1", sync_endpoints=30)
-    with pytest.raises(TypeError, match="True or False"):
-        async with trioetcd.open_client("http://127.0.0.1:1", sync_endpoints=30):
+@pytest.mark.parametrize(
+    ("option", "advice"),
+    [
+        ({"sync_endpoints": 30}, "True or False"),
+        ({"tls": ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)}, "TLSSettings`, not SSLContext"),
+    ],
+    ids=["interval", "context"],
+)
+async def test_an_option_in_the_form_of_another_client_is_refused(option, advice):
+    with pytest.raises(TypeError, match=advice):
+        trioetcd.blocking.open_client("127.0.0.1:1", **option)
+    with pytest.raises(TypeError, match=advice):
+        async with trioetcd.open_client("127.0.0.1:1", **option):
             pass
