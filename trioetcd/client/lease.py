@@ -36,7 +36,7 @@ from trioetcd.client.transport.nursery import IsolatingNursery, logging_failures
 from trioetcd.client.values import AnyLease, lease_id_of, to_seconds
 from trioetcd.wire.errors import EtcdError, LeaseNotFound, Status, Unanswered
 from trioetcd.wire.grpc.client.calls import ClientStreamingCall
-from trioetcd.wire.grpc.client.errors import ChannelClosed
+from trioetcd.wire.grpc.client.errors import ChannelClosed, Outdated
 from trioetcd.wire.grpc.client.failures import classify
 from trioetcd.wire.pb import etcdserverpb
 from trioetcd.wire.support.portability import os_processes
@@ -225,10 +225,10 @@ class _KeepAliveStream:
                 result.close()
 
     async def _converse(self, stream: ClientStreamingCall) -> None:
-        self._stream = stream
+        self._stream, stream.is_movable = stream, True
         for lease_id, _ in self._unanswered:
             self._send(lease_id)
-        while (answer := await stream.receive()) is not None:
+        while (answer := await self._receive(stream)) is not None:
             response = decoded(etcdserverpb.LeaseKeepAliveResponse, answer)
             if not self._unanswered:
                 return
@@ -237,6 +237,13 @@ class _KeepAliveStream:
                 return
             self._unanswered.popleft()
             result.send_nowait(response.TTL)
+
+    async def _receive(self, stream: ClientStreamingCall) -> bytes | None:
+        while True:
+            try:
+                return await stream.receive()
+            except Outdated:
+                self.retire()
 
     def _send(self, lease_id: int) -> None:
         if self._stream is not None:

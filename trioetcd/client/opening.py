@@ -42,7 +42,7 @@ from trioetcd.wire.tls.factory import ClientTLS, TLSSettings
 
 KEEP_ALIVE = ClientKeepAlive(interval=6.0, timeout=5.0)  # etcd requires at least 5 s between pings
 BACKOFF = Backoff(most=1.0)  # shorter than a call's attempts, so that they find a returned server
-OPTIONS = ChannelOptions(keep_alive=KEEP_ALIVE, backoff=BACKOFF)
+OPTIONS = ChannelOptions(keep_alive=KEEP_ALIVE, backoff=BACKOFF, follows_certificate=True)
 
 
 def with_process(options: ChannelOptions) -> ChannelOptions:

@@ -18,6 +18,8 @@ returns them as they are.  These terms recur:
                 begins with a listing.
     progress    A message without events, which says that nothing has happened up to a revision.
                 The server sends one periodically, or in response to a *progress request*.
+    move        The watch changes to a stream with the client's new certificate.  It keeps the old
+                stream until the new one has caught up, so a compaction cannot cost it anything.
     slice       A part of a long message, which the connection hands over before the rest has come.
                 A slice may end within a revision, so `Watch` keeps that revision's events back.
 
@@ -43,8 +45,18 @@ from trioetcd.client.transport.credentials import NEEDS_TOKEN, TokenRefusals
 from trioetcd.client.transport.endpoints import READ, Endpoints
 from trioetcd.client.transport.namespace import with_prefix
 from trioetcd.client.values import ALL, KeyValue, Listing, key_value
-from trioetcd.wire.errors import BY_TEXT, EtcdError, PermissionDenied, Refused, Status, Unanswered
+from trioetcd.wire.errors import (
+    BY_TEXT,
+    Compacted,
+    EtcdError,
+    FutureRevision,
+    PermissionDenied,
+    Refused,
+    Status,
+    Unanswered,
+)
 from trioetcd.wire.grpc.client.calls import ClientStreamingCall, SliceFormat
+from trioetcd.wire.grpc.client.errors import Outdated
 from trioetcd.wire.grpc.client.failures import classify
 from trioetcd.wire.grpc.health_probe import HAS_LEADER
 from trioetcd.wire.http2.headers import Headers
@@ -178,6 +190,7 @@ class Watching[T](Streaming):
         self._closed = False
         self._connect_error: EtcdError | None = None  # the latest; it explains a timeout
         self._progress_requests = 0  # that have no response yet
+        self._unmovable_at = 0  # a `next_revision` whose history a new stream would lack
         self._waiting = trio.CancelScope()  # of `_message`, cancelled to ask for progress again
 
     async def __aenter__(self) -> Self:
@@ -247,6 +260,9 @@ class Watching[T](Streaming):
         try:
             message = await self._message(stream)
             answer = None if message is None else self._decode(message)
+        except Outdated:
+            await self._move(stream)
+            return
         except EtcdError as error:
             self._drop()
             if not self._endpoints.will_pass(error):
@@ -387,7 +403,7 @@ class Watching[T](Streaming):
         self.next_revision = self.next_revision or created.header.revision + 1
         self._store_revision = created.header.revision
         self._seen_revision = max(self._seen_revision, self._store_revision)
-        self._is_confirmed = self._is_patient = True
+        self._is_confirmed = self._is_patient = stream.is_movable = True
         if self._progress_requests:  # requested on an earlier stream, or before the first
             self._progress_requests = 1
             self._send_for_progress(stream)
@@ -414,6 +430,69 @@ class Watching[T](Streaming):
     def _drop(self) -> None:
         self._is_confirmed = False
         super()._drop()
+
+    # -- Moving
+
+    async def _move(self, old: ClientStreamingCall) -> None:
+        """Replace a stream that works.  After a failure it stays, and is `Outdated` again later."""
+        if self.next_revision == self._unmovable_at:  # the next event or progress changes that
+            return
+        with trio.move_on_after(SILENT_SECONDS):
+            try:
+                await self._require_history()
+                self._metadata = await self._endpoints.metadata()
+                await self._change_when_current(old, await self._created())
+            except Compacted:
+                self._unmovable_at = self.next_revision
+            except EtcdError:
+                pass
+        if self._closed:
+            raise trio.ClosedResourceError("the watch's block has ended")
+
+    async def _require_history(self) -> None:
+        """Raise Compacted if the watch cannot resume.  The read also renews an expired token.
+
+        Go's etcd before 3.4.31 and 3.5.13 would report progress first, and the compaction later.
+        """
+        request = etcdserverpb.RangeRequest(
+            key=self._wanted.key or ALL, revision=self.next_revision - 1, count_only=True
+        )
+        with suppress(FutureRevision):
+            await self._endpoints.call(
+                _RANGE, request.SerializeToString(), etcdserverpb.RangeResponse, READ
+            )
+
+    async def _change_when_current(
+        self, old: ClientStreamingCall, new: ClientStreamingCall
+    ) -> None:
+        """Change to the new stream once it has no history left to read, or delivers events."""
+        unused = new
+        try:
+            answer = await self._answer(new)
+            if answer.header.revision >= self.next_revision:
+                answer = await self._answer_after_catch_up(new)
+            if self._stream is old:
+                self._stream, unused, new.is_movable = new, old, True
+                self._seen_revision = max(self._seen_revision, answer.header.revision)
+                if not answer.created:
+                    self._handle(answer)
+        finally:
+            unused.cancel()
+
+    async def _answer_after_catch_up(
+        self, stream: ClientStreamingCall
+    ) -> etcdserverpb.WatchResponse:
+        while True:
+            self._send_for_progress(stream)
+            with trio.move_on_after(ASK_AGAIN_SECONDS):
+                return await self._answer(stream)
+
+    async def _answer(self, stream: ClientStreamingCall) -> etcdserverpb.WatchResponse:
+        """The next response on a new stream.  Raises EtcdError if its watch has ended."""
+        message = await stream.receive()
+        if message is None or (answer := self._decode(message)).canceled:
+            raise Unanswered(Status.UNAVAILABLE, "the server has ended the watch")
+        return answer
 
 
 class Watch(Watching[Batch]):
@@ -452,6 +531,10 @@ class Watch(Watching[Batch]):
                 return []
         whole, self._begun = self._begun + slice_[:split], slice_[split:]
         return whole
+
+    async def _move(self, old: ClientStreamingCall) -> None:
+        if not self._begun:
+            await super()._move(old)
 
     def _drop(self) -> None:
         self._begun = []

@@ -114,6 +114,10 @@ class Endpoint:
         verify = partial(self._verify, server_name) if self._checks_peer else None
         return TLSEngine(self._context, verify, server_name, alpn)
 
+    def own_chain(self) -> Chain:
+        """Reload what has changed, and return the certificates that a new connection would send."""
+        return () if self._key_pair is None else tuple(self._key_pair.refresh().chain)
+
     def reload_failures(self) -> list[Sequence[str]]:
         """Reload what has changed, and return the names of each unusable file or key pair."""
         sources = [one for one in (self._key_pair, self._roots, self._revoked) if one is not None]

@@ -134,6 +134,10 @@ class ClientTLS:
         """Make the engine of a connection to a server whose certificate must have this name."""
         return self._endpoint.engine(server_name, alpn)
 
+    def own_chain(self) -> Chain:
+        """See `Endpoint.own_chain`."""
+        return self._endpoint.own_chain()
+
     def closing_if_revoked(
         self, chain: Chain, close: Callable[[], object]
     ) -> AbstractAsyncContextManager[None]:

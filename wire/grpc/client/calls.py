@@ -8,7 +8,7 @@ import trio
 from trio.lowlevel import reschedule
 
 from trioetcd.wire.errors import EtcdError, Refused, Status, Unanswered
-from trioetcd.wire.grpc.client.errors import Breakdown, Unavailable, lost_error
+from trioetcd.wire.grpc.client.errors import Breakdown, Outdated, Unavailable, lost_error
 from trioetcd.wire.grpc.client.failures import reset_error
 from trioetcd.wire.grpc.client.response_headers import ResponseHeaders
 from trioetcd.wire.grpc.framing import (
@@ -220,6 +220,8 @@ class ClientStreamingCall(ClientCall):
     def __init__(self, connection: CallConnection) -> None:
         self.headers: ResponseHeaders | None = None
         self.trailers: ResponseHeaders | None = None
+        self.is_movable = False  # set by a caller that handles `Outdated`
+        self._is_outdated = False  # and the caller has not been told yet
         self._connection = connection
         self._reader = MessageReader(connection.receive_bytes)
         self._slicing: SliceFormat | None = None
@@ -291,13 +293,17 @@ class ClientStreamingCall(ClientCall):
 
         Raises:
             EtcdError: the server has ended the call with this error, or the connection has closed.
+            Outdated: the stream `is_movable`, and should be replaced.  It can still be used.
         """
-        if not self._messages and not self._is_over:
+        if not (self._messages or self._is_over or self._is_outdated):
             await self._wait()
         else:
             await trio.lowlevel.checkpoint()
         if not self._messages and self._error is not None:
             raise self._error
+        if not self._messages and not self._is_over and self._is_outdated:
+            self._is_outdated = False
+            raise Outdated
         return self.receive_nowait()
 
     def receive_nowait(self) -> bytes | None:
@@ -396,6 +402,12 @@ class ClientStreamingCall(ClientCall):
 
     def was_lost(self, why: str, maybe_sent: bool) -> None:
         self._finish(Unavailable(why, maybe_sent=maybe_sent, breakdown=self._connection.breakdown))
+
+    def note_outdated(self) -> None:
+        """Raise `Outdated` once, when the caller has received all messages that have arrived."""
+        if self.is_movable:
+            self._is_outdated = True
+            self._wake()
 
     def sent(self, count: int, output: list[Piece]) -> None:
         self._progress.unpark_all()

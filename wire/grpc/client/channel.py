@@ -7,6 +7,10 @@
 The channel repeats a call that the server cannot have seen.  Any other error says in `maybe_sent`
 whether the server may have seen it.  After a broken connection the next call reconnects, with
 exponential backoff after failures.
+
+A connection keeps the client certificate with which it began.  So a channel that *follows* its
+certificate opens another connection when the files change.  New calls use that connection only once
+the server has accepted it, and no open call is interrupted.
 Source: grpc/doc/connection-backoff.md, wait-for-ready.md; gRFC A6 (transparent retries).
 """
 
@@ -45,11 +49,14 @@ from trioetcd.wire.net.network import Address, DialStep, Network, local_port, lo
 from trioetcd.wire.support.tasks import checkpoint_if_late
 from trioetcd.wire.tls.errors import SERVER_REVOKED, handshake_words, problem_of
 from trioetcd.wire.tls.factory import ClientTLS
+from trioetcd.wire.tls.presented import Chain
 from trioetcd.wire.tls.stream import TLSStream
 
 MAX_GROWTH = 64  # exponent of the longest pause; thousands would overflow a float
 TRIES = 5  # of a call that no server has seen, each on another connection
 _TRIES_LEFT = range(TRIES - 1, -1, -1)
+CERTIFICATE_SECONDS = 2.0  # between two looks at the files of the client certificate
+RENEWAL_RETRY_SECONDS = 30.0  # before a new certificate is tried again, if the connection failed
 
 
 class Backoff(NamedTuple):
@@ -79,6 +86,7 @@ class ChannelOptions:
     authority: str = ""  # in requests; if empty, the address
     user_agent: str = "trioetcd"
     fast_path: bool = True  # False: h2 reads and writes every frame, which is slower
+    follows_certificate: bool = False  # it reconnects when the client certificate changes
 
 
 @asynccontextmanager
@@ -134,6 +142,7 @@ class Channel:
         self._tls = tls
         self._options = options
         self._keep_alive = options.keep_alive
+        self._followed = tls if options.follows_certificate and self.has_certificate else None
         scheme = "http" if tls is None else "https"
         self._headers = RequestHeaders(
             scheme, options.authority or address.authority, options.user_agent
@@ -332,6 +341,8 @@ class Channel:
         """Connect whenever a connection is needed, until cancelled."""
         try:
             async with trio.open_nursery() as self._nursery:
+                if self._followed is not None:
+                    self._nursery.start_soon(self._follow_certificate, self._followed)
                 while True:
                     await self._wanted.wait()
                     self._wanted = trio.Event()
@@ -354,6 +365,26 @@ class Channel:
         except Unavailable as error:
             self._failures += 1
             self._failure = error.with_traceback(None)
+
+    @trio.lowlevel.enable_ki_protection
+    async def _follow_certificate(self, tls: ClientTLS) -> None:
+        """Move to a new certificate.  Files that are unusable, or half written, are no change."""
+        failed: Chain = ()
+        retry_at = 0.0
+        while not self.is_closed:
+            await trio.sleep(CERTIFICATE_SECONDS)
+            chain = tls.own_chain()
+            outdated = [one for one in self._running if one.own_chain != chain]
+            if not outdated or (chain == failed and trio.current_time() < retry_at):
+                continue
+            if self._connection is None or self._connection in outdated:
+                try:
+                    self.change_to(await self._new_connection())
+                except Unavailable:
+                    failed, retry_at = chain, trio.current_time() + RENEWAL_RETRY_SECONDS
+                    continue
+            for connection in outdated:
+                connection.note_outdated()
 
     @asynccontextmanager
     async def trial_connection(self) -> AsyncIterator[ChannelConnection]:
@@ -390,6 +421,8 @@ class Channel:
                 self.step = DialStep.LOOKUP
                 await look_up(self._network, self.address)
                 attempt.deadline = trio.current_time() + self._options.connect_seconds
+                # Read before the handshake, so that a change in between is noticed later.
+                own_chain = () if self._followed is None else self._followed.own_chain()
                 stream = await self._dial()
                 connection = ChannelConnection(
                     stream,
@@ -398,6 +431,7 @@ class Channel:
                     self._keep_alive,
                     fast_path=self._options.fast_path,
                 )
+                connection.own_chain = own_chain
             except OSError as error:
                 why, breakdown = f"Error while dialing: {error}", Breakdown(problem_of(error))
             except trio.BrokenResourceError as error:

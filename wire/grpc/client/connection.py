@@ -36,6 +36,7 @@ from trioetcd.wire.http2.headers import Headers, encode
 from trioetcd.wire.net.connection_problems import ConnectionProblem
 from trioetcd.wire.net.streams import UploadMeter, receiver_of, sender_of
 from trioetcd.wire.tls.errors import handshake_words, problem_of
+from trioetcd.wire.tls.presented import Chain
 
 # Each read allocates this much.  From 128 KiB on, glibc may map and unmap the block every time,
 # which costs a fifth of a small call.  Source: mallopt(3), M_MMAP_THRESHOLD.
@@ -66,6 +67,7 @@ class ChannelConnection:
         self.ended = ""  # the reason, once the connection has closed
         self.breakdown = UNEXPLAINED  # the same, for code
         self.receive_bytes = receive_bytes
+        self.own_chain: Chain = ()  # the client's certificates, if its channel follows them
         self._stream = stream
         self._receive = receiver_of(stream)
         self._send_now = sender_of(stream)
@@ -128,6 +130,12 @@ class ChannelConnection:
             if ends(*call.target):
                 self.cancel(call)
                 call.was_lost(why, maybe_sent=True)
+
+    def note_outdated(self) -> None:
+        """Ask the streams that can move to another connection to do so."""
+        for call in self._calls():
+            if isinstance(call, ClientStreamingCall):
+                call.note_outdated()
 
     def _calls(self) -> list[ClientCall]:
         return [one for one in self.protocol.streams.values() if isinstance(one, ClientCall)]

@@ -80,6 +80,10 @@ class ChannelClosed(Refused, NoAnswer):
         self.maybe_sent = maybe_sent
 
 
+class Outdated(Exception):
+    """A stream still works, but its channel has a connection with a newer client certificate."""
+
+
 def lost_error(why: str, maybe_sent: bool, breakdown: Breakdown = UNEXPLAINED) -> EtcdError:
     """Return the error of a unary call whose connection has closed, or that GOAWAY excludes."""
     if why == CLOSED:
