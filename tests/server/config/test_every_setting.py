@@ -45,6 +45,8 @@ SETTINGS = [Retention, log.LogSettings] + [
 ONLY_SHOWN = {
     "ClusterSettings.is_new",
     "NodeSettings._gates",
+    "NodeSettings._misspelt",
+    "NodeSettings._root_password_file",
     "ServerConfig.gates",
     "ServerConfig.remarks",
 }

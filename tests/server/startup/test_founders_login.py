@@ -70,6 +70,20 @@ async def test_a_stranger_is_refused_and_changes_nothing(settings, replica, auto
         assert len(await client.cluster.members()) == 1
 
 
+async def test_an_outdated_password_file_is_named(autojump_clock):
+    machine, from_file = Machine(), {"_root_password_file": "/etc/etcd/root-password"}
+    async with machine.founder():
+        with pytest.raises(StartError, match="root password in /etc/etcd/root-password") as refusal:
+            await machine.join("b", root_password="outdated", **from_file)
+        assert "outdated" not in str(refusal.value)
+        for login in ({"join_user": "admin"}, {"join_user": "root"}):
+            with pytest.raises(StartError, match="needs a peer certificate or a user"):
+                await machine.join(
+                    "b", root_password="secret", join_password="typo", **login, **from_file
+                )
+        await machine.join("b", root_password="secret", **from_file)
+
+
 @pytest.mark.parametrize("replica", [False, True])
 @pytest.mark.parametrize(
     "login", [{"root_password": "secret"}, {"join_user": "admin", "join_password": "other"}]

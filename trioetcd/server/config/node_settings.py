@@ -306,6 +306,7 @@ class NodeSettings:
     # serves clients.  Give it to all initial members.  An existing cluster is not changed, and if
     # it has no user `root`, this member refuses clients.
     root_password: str = field(default="", repr=False)
+    _root_password_file: str = field(default="", repr=False)  # where it is from, for messages
     # Without a `root_password`, refuse clients if authentication is off when the member starts.
     requires_auth: bool = False
     # The kind of token that a login returns.  With None, logins with a password fail.

@@ -234,6 +234,7 @@ def _node(given: Given, chosen: Mapping[str, bool], root_password: str) -> NodeS
         backup_to=given.get("backup-to") or None,
         backup_key_file=Path(key_file) if (key_file := given.get("backup-key-file")) else None,
         root_password=root_password,
+        _root_password_file=given.get(FILE_FLAG),
         client_cert_auth=given.get("client-cert-auth"),
         lease_checkpoints=chosen["LeaseCheckpoint"],
         _gates=chosen,

@@ -146,8 +146,20 @@ def _describe(error: EtcdError) -> str:
     return str(error)
 
 
+def _file_of_login(settings: NodeSettings) -> str:
+    """The file with the password that a join sends; empty if that password has another source."""
+    is_root = settings.join_user in ("", ROOT)
+    is_from_file = is_root and settings.join_password in ("", settings.root_password)
+    return settings._root_password_file if is_from_file else ""
+
+
 def _lasting_refusal(error: EtcdError, settings: NodeSettings) -> str:
     """The message for an error that another attempt would get, too; empty for other errors."""
+    if isinstance(error, errors.AuthFailed) and (file := _file_of_login(settings)):
+        return (
+            f"the cluster does not accept the root password in {file} ({error}): if the password "
+            "has been changed, write the current one into that file"
+        )
     if isinstance(error, _NOT_ROOT) and not settings.join:
         return (
             f"joining needs a peer certificate or a user with the role root ({error}): give this "
