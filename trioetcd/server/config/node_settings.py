@@ -332,6 +332,8 @@ class NodeSettings:
         )
     )
     _gates: Mapping[str, bool] = field(default_factory=lambda: all_gates({}))  # shown in metrics
+    # Variables that nearly have a setting's name, with that name; shown in metrics.
+    _misspelt: Mapping[str, str] = field(default_factory=dict, repr=False)
     audit_log: _OptionalPath = _OptionalPath()  # A file in which the member records each call.
     tracing: TracingSettings | None = None  # Export traces to an OTLP collector.
     profiles: bool = set_by(flag.switch("enable-pprof", False, "Serve /debug/profile."))

@@ -19,6 +19,7 @@ from trioetcd.server.config import checks, feature_gates
 from trioetcd.server.config.flag import variable
 from trioetcd.server.config.flags import BY_NAME
 from trioetcd.server.config.log import LogSettings, log_settings
+from trioetcd.server.config.misspellings import misspelt_variables
 from trioetcd.server.config.node_settings import (
     CompactionSettings,
     NodeSettings,
@@ -104,6 +105,7 @@ def load(
         config.node,
         requires_auth=requires_auth(config.listen, environment),
         private_peer_network=is_declared_private(environment),
+        _misspelt={} if path else misspelt_variables(environment),
     )
     if node.root_password and not node.private_peer_network:
         check_peer_port(config.listen.peer_urls, config.listen.peer_tls)

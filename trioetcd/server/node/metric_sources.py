@@ -3,7 +3,7 @@
 from collections.abc import Iterator, Mapping
 
 from trioetcd.actors.wal.disk import RealDisk
-from trioetcd.server.metrics import backup, healing, member, peers, rpc, storage
+from trioetcd.server.metrics import backup, healing, member, peers, rpc, settings, storage
 from trioetcd.server.metrics.disk_probe import DiskProbe
 from trioetcd.server.metrics.families import Family
 from trioetcd.server.metrics.member import Health
@@ -28,6 +28,7 @@ def metric_sources(parts: Components, services: Services, health: Health) -> Sou
         yield healing.families(
             parts.healer, parts.given_up, parts.origins, parts.client_refusal, parts.arbiter.refused
         )
+        yield settings.families(parts.settings)
         yield backup.families(parts.backup)
         yield peers.families(parts.member_id, parts.membership, parts.links)
         yield rpc.families(services.registry, services.handling)

@@ -19,6 +19,7 @@ from trioetcd.cli.tools.doctor import (
     peers,
     performance,
     replicas,
+    settings,
     stuck_members,
 )
 from trioetcd.cli.tools.doctor.availability import MAY_BE_OLDER
@@ -458,6 +459,7 @@ CHECKS: tuple[Callable[[ClusterFacts], Iterator[Finding]], ...] = (
     _of_members_in_service,
     disk_space.fragmented,
     replicas.findings,
+    settings.findings,
     _clocks,
     _membership,
     _outsiders,

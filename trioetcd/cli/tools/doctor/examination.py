@@ -23,6 +23,7 @@ from trioetcd.cli.tools.doctor.findings import Finding, Severity, finding_json, 
 from trioetcd.cli.tools.doctor.mixed_cluster import releases
 from trioetcd.cli.tools.doctor.performance import WATCH_SECONDS, needs_second_look
 from trioetcd.cli.tools.doctor.replicas import lag_of
+from trioetcd.cli.tools.doctor.settings import unchecked
 from trioetcd.cli.tools.doctor.stop_check import check_stop
 from trioetcd.cli.tools.monitor.cluster_facts import ClusterFacts
 from trioetcd.cli.tools.monitor.gathering import gather_facts, look_again, wait_for_disks
@@ -199,6 +200,8 @@ def _in_words(facts: ClusterFacts, found: list[Finding], shell: Shell, colours: 
     lines = [f"{_headline(facts)}\n"]
     if known := releases(facts):
         lines.append(f"releases: {known}\n")
+    if names := unchecked(facts):
+        lines.append(f"unchecked: the settings of {', '.join(names)}\n")
     if facts.replicas:
         lags = (f"{name_of(one)} ({lag_of(one)})" for one in facts.replicas)
         lines.append(f"replicas: {', '.join(lags)}\n")
