@@ -63,18 +63,23 @@ class KeyRanges:
         return all(self.cover(key, b"") for key in keys)
 
     def cover(self, key: bytes, range_end: bytes) -> bool:
-        """Return whether all keys of a request are covered.
+        """Return whether all keys of a request are covered."""
+        return self.covering(key, range_end) is not None
+
+    def covering(self, key: bytes, range_end: bytes) -> Bounds | None:
+        """Return the range that covers all keys of a request, if there is one.
 
         If a range ends before it starts, only its start counts, as in etcd.
         """
         at = bisect_right(self._starts, key) - 1
         if at < 0:
-            return False
+            return None
         last = self._ends[at]
-        if last is None:
-            return True
-        end = bounds_of(key, range_end)[1]
-        return key < last and end is not None and end <= last
+        if last is not None:
+            end = bounds_of(key, range_end)[1]
+            if key >= last or end is None or end > last:
+                return None
+        return self._starts[at], last
 
     def __and__(self, other: KeyRanges) -> KeyRanges:
         """Return the keys that both cover."""

@@ -16,12 +16,14 @@ from typing import NamedTuple, Protocol
 
 from trioetcd.actors.auth.permissions import (
     ALL_KEYS,
+    Bounds,
     KeyRanges,
     is_valid,
     with_permission,
     without_permission,
 )
 from trioetcd.actors.auth.tokens import Principal, Tokens, TokenValidity
+from trioetcd.actors.auth.usage import EVERYTHING, Access, Action, Usage
 from trioetcd.actors.backend.buckets import name_key
 from trioetcd.wire.errors import (
     AuthFailed,
@@ -108,6 +110,7 @@ class AuthStore:
         self.revision = 0
         self.users: dict[str, authpb.User] = {}
         self.listener: AccessListener | None = None
+        self.usage = Usage()
         # For the log: what a user had before the latest deletion, grant or revocation.
         self.former_roles: list[str] = []
         self.restore()
@@ -122,6 +125,8 @@ class AuthStore:
         users = [authpb.User.FromString(value) for _, value in rows.scan(USERS)]
         roles = [authpb.Role.FromString(value) for _, value in rows.scan(ROLES)]
         self.users = {user.name.decode(): user for user in users}
+        for name in old_users.keys() - self.users.keys():
+            self.usage.forget(name)
         self.roles = {role.name.decode(): role for role in roles}
         self.enabled = rows.get(AUTH, ENABLED) == b"\x01"
         self.revision = int.from_bytes(rows.get(AUTH, REVISION) or b"", "big")
@@ -237,6 +242,7 @@ class AuthStore:
         for role in self.former_roles:
             self._holders[role].discard(name)
         del self.users[name]
+        self.usage.forget(name)
         self._rows.delete(USERS, name_key(name.encode()))
         self._changed()
         self._validity.invalidate_user(name, self.revision)
@@ -375,7 +381,8 @@ class AuthStore:
         if principal.username not in self.users:
             raise UserNotFound
         if not self._has_root(principal.username):
-            raise PermissionDenied
+            raise Access(principal.username, Action.ADMINISTER).denial()
+        self.usage.note(principal.username, Action.ADMINISTER, EVERYTHING)
 
     def is_root(self, principal: Principal) -> bool:
         return not self.enabled or self._has_root(principal.username)
@@ -413,7 +420,19 @@ class AuthStore:
         if self.is_root(principal):
             return
         if not self._ranges_of(principal.username, write=write).cover_all(keys):
-            raise PermissionDenied
+            for key in keys:  # finds the one to blame
+                self._require(principal, key, b"", write=write)
+
+    def has_lost(self, access: Access) -> bool:
+        """Whether a user has used the permission for an access at this member, and lacks it."""
+        user, action, key, range_end = access
+        if not self.enabled or user not in self.users or self._has_root(user):
+            return False
+        if action is not Action.ADMINISTER:
+            ranges = self._ranges_of(user, write=action is Action.WRITE)
+            if ranges.cover(key, range_end):
+                return False
+        return self.usage.includes(access)
 
     def _require(self, principal: Principal, key: bytes, range_end: bytes, *, write: bool) -> None:
         if not self.enabled:
@@ -422,12 +441,15 @@ class AuthStore:
             raise UserEmpty
         if principal.revision < self.revision:
             raise AuthOldRevision
-        if principal.username not in self.users:
+        user, action = principal.username, Action.WRITE if write else Action.READ
+        if user not in self.users:
             raise PermissionDenied
-        if self._has_root(principal.username):
-            return
-        if not self._ranges_of(principal.username, write=write).cover(key, range_end):
-            raise PermissionDenied
+        permitted: Bounds | None = EVERYTHING
+        if not self._has_root(user):
+            permitted = self._ranges_of(user, write=write).covering(key, range_end)
+        if permitted is None:
+            raise Access(user, action, key, range_end).denial()
+        self.usage.note(user, action, permitted)
 
     def _ranges_of(self, username: str, *, write: bool) -> KeyRanges:
         """Return the keys that a user may write, or else those that it may read."""

@@ -17,6 +17,7 @@ from typing import NamedTuple, Protocol
 from sortedcontainers import SortedDict
 
 from trioetcd.actors.auth.permissions import OPEN_END, KeyRanges
+from trioetcd.actors.auth.usage import Access, Action
 from trioetcd.actors.mvcc.change_feed import ChangeFeed, Event
 from trioetcd.actors.watch.catchup import CatchUp, EventSource, send_in_parts
 from trioetcd.actors.watch.encoding import (
@@ -267,13 +268,13 @@ class WatchSet:
             reader, readable = losses.popitem()
             is_guessed, reader.is_guessed = reader.is_guessed, False
             for stream in list(reader.streams):
-                for _ in self._restrict(stream, readable, is_guessed):
+                for _ in self._restrict(stream, reader.identity[0], readable, is_guessed):
                     checked += 1
                     if checked % PLACED_PER_TURN == 0:
                         yield
 
     def _restrict(
-        self, stream: Stream, readable: KeyRanges | None, is_guessed: bool
+        self, stream: Stream, user: str, readable: KeyRanges | None, is_guessed: bool
     ) -> Iterator[None]:
         """Cancel a stream's watches of other keys; None ends the stream.  Yields for each check.
 
@@ -291,6 +292,7 @@ class WatchSet:
                 if is_guessed:
                     yield from self._end_unidentified(stream)
                     return
+                stream.sink.note_denial(Access(user, Action.READ, watcher.key, end))
                 self._end(watcher, DENIED)
             yield
 

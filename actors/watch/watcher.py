@@ -11,6 +11,7 @@ from typing import Protocol
 from sortedcontainers import SortedDict
 
 from trioetcd.actors.auth.permissions import ALL_KEYS
+from trioetcd.actors.auth.usage import Access
 from trioetcd.actors.watch.encoding import id_field
 from trioetcd.wire.errors import EtcdError
 from trioetcd.wire.pb import etcdserverpb
@@ -42,6 +43,10 @@ class ResponseSink(Protocol):
         These are further fragments of an accepted response, responses to requests, and one
         cancellation for each watch.  A client's requests are read only while its sink has capacity.
         """
+        ...
+
+    def note_denial(self, access: Access) -> None:
+        """A watch is cancelled, because its user has lost this access."""
         ...
 
     def stop(self, reason: EtcdError | None = None) -> None:

@@ -210,9 +210,12 @@ groups:
           remedy: "do not restart it; its log has the cause; copy a certificate together with its key"
           manual: "trioetcd manual security 'Renew certificates'"
 
-      # cert-manager renews its default certificates 30 days before they expire.
+      # A short-lived certificate counts only in the last tenth of its life.
       - alert: EtcdCertificateExpiresSoon
-        expr: trioetcd_tls_certificate_expiry_timestamp_seconds{job="etcd"} - time() < 28 * 86400
+        expr: >-
+          trioetcd_tls_certificate_expiry_timestamp_seconds{job="etcd"} - time() < 28 * 86400
+          unless trioetcd_tls_certificate_expiry_timestamp_seconds{job="etcd"} - time()
+            > trioetcd_tls_certificate_lifetime_seconds{job="etcd"} / 10
         for: 5m
         labels: {severity: warning}
         annotations:
@@ -221,7 +224,10 @@ groups:
           manual: "trioetcd manual security 'Renew certificates'"
 
       - alert: EtcdCertificateExpiring
-        expr: trioetcd_tls_certificate_expiry_timestamp_seconds{job="etcd"} - time() < 3 * 86400
+        expr: >-
+          trioetcd_tls_certificate_expiry_timestamp_seconds{job="etcd"} - time() < 3 * 86400
+          unless trioetcd_tls_certificate_expiry_timestamp_seconds{job="etcd"} - time()
+            > trioetcd_tls_certificate_lifetime_seconds{job="etcd"} / 10
         for: 5m
         labels: {severity: critical}
         annotations:
@@ -235,7 +241,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "the certificate of a client of {{ $labels.instance }} expires in {{ $value | humanizeDuration }}"
-          remedy: "trioetcd ctl clients names the client; renew its certificate, and restart it"
+          remedy: "trioetcd ctl clients names the client; renew its certificate, and restart it unless it reconnects by itself"
           manual: "trioetcd manual monitoring 'Clients'"
 
       - alert: EtcdClientCertificateInvalid
@@ -244,7 +250,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "{{ $labels.instance }} would reject a connected client at its next connection"
-          remedy: "trioetcd ctl clients names the client; give it a valid certificate, and restart it"
+          remedy: "trioetcd ctl clients names the client; give it a valid certificate, and restart it unless it reconnects by itself"
           manual: "trioetcd manual monitoring 'Clients'"
 
       - alert: EtcdClientRejected

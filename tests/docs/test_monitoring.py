@@ -50,7 +50,7 @@ async def test_every_metric_is_there(autojump_clock, monkeypatch, tmp_path):
     backup = open_archive(str(tmp_path), None), InlineExecutor()
     monkeypatch.setattr("tests.server.peer.cluster.Seams", partial(Seams, backup=backup))
     monkeypatch.setattr(Transport, "reload_failures", lambda _: {"ca.pem"})
-    monkeypatch.setattr(Transport, "expiries", lambda _: {"ca.pem": 1.0})
+    monkeypatch.setattr(Transport, "expiries", lambda _: {"ca.pem": (1.0, 1.0)})
     client = Caller("", "host", Presented(expires=1), "")
     monkeypatch.setattr(Roster, "survey", AsyncMock(return_value={client: None}))
     monkeypatch.setattr("trioetcd.server.node.metric_sources.RealDisk", object)
@@ -151,6 +151,10 @@ PEERS, ETCD_MEMBERS = "etcd_network_known_peers", "trioetcd_cluster_etcd_members
 
 def expiry(days: int) -> dict[str, str]:
     return series("trioetcd_tls_certificate_expiry_timestamp_seconds", f"{days * 86400}+0")
+
+
+def lifetime(days: int) -> dict[str, str]:
+    return series("trioetcd_tls_certificate_lifetime_seconds", f"{days * 86400}+0")
 
 
 def durations(name: str, seconds: float) -> dict[str, str]:
@@ -272,6 +276,9 @@ FAULTS = [
         6,
         {"EtcdCertificateExpiresSoon": "warning", "EtcdCertificateExpiring": "critical"},
     ),
+    (expiry(2) | lifetime(10), 6, {}),
+    (expiry(8) | lifetime(90), 6, {"EtcdCertificateExpiresSoon": "warning"}),
+    (expiry(30) | lifetime(3650), 6, {}),
     (series(CLIENT_EXPIRY, f"{30 * 86400}+0"), 6, {}),
     (series(CLIENT_EXPIRY, f"{20 * 86400}+0"), 6, {"EtcdClientCertificateExpiresSoon": "warning"}),
     (series(INVALID_CLIENTS, "1+0"), 6, {"EtcdClientCertificateInvalid": "warning"}),

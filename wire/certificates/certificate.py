@@ -109,6 +109,11 @@ class Certificate:
     def is_self_issued(self) -> bool:
         return self.subject == self.issuer
 
+    @property
+    def lifetime(self) -> float:
+        """The seconds for which it was issued."""
+        return (self.not_after - self.not_before).total_seconds()
+
     def is_valid_at(self, now: datetime.datetime) -> bool:
         return self.not_before <= now <= self.not_after
 

@@ -91,8 +91,13 @@ class PeerRecord:
     def accepted(self, user: str, *, is_login: bool) -> None:
         """A call has proved to be from this user: by a login or its token, or by a certificate."""
 
-    def refused(self, error: EtcdError, metadata: Mapping[str, tuple[bytes, ...]]) -> None:
-        """A call with this metadata has failed, for any reason."""
+    def refused(
+        self, error: EtcdError, path: str, metadata: Mapping[str, tuple[bytes, ...]]
+    ) -> None:
+        """A call has failed, for any reason.  Health checks are not reported."""
+
+    def lost_watch(self, denial: EtcdError) -> None:
+        """An open watch was cancelled for the lack of a permission."""
 
     def refused_login(self, user: str, reason: str) -> None:
         """A login has failed."""

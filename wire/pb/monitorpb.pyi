@@ -241,6 +241,8 @@ class RejectedClient(_message.Message):
     FIRST_FIELD_NUMBER: _builtins.int
     LAST_FIELD_NUMBER: _builtins.int
     IS_LOCKED_OUT_FIELD_NUMBER: _builtins.int
+    CALL_FIELD_NUMBER: _builtins.int
+    HAS_LOST_PERMISSION_FIELD_NUMBER: _builtins.int
     user: _builtins.str
     address: _builtins.str
     reason: _builtins.str
@@ -249,6 +251,10 @@ class RejectedClient(_message.Message):
     last: _builtins.int
     is_locked_out: _builtins.bool
     """The client used to work, and has not been accepted since."""
+    call: _builtins.str
+    """The method of the latest call, with the keys for which a permission was lacking."""
+    has_lost_permission: _builtins.bool
+    """The user has used that permission before, and does not have it back."""
     @_builtins.property
     def certificate(self) -> Global___Certificate: ...
     def __init__(
@@ -262,10 +268,12 @@ class RejectedClient(_message.Message):
         first: _builtins.int = ...,
         last: _builtins.int = ...,
         is_locked_out: _builtins.bool = ...,
+        call: _builtins.str = ...,
+        has_lost_permission: _builtins.bool = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["certificate", b"certificate"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["address", b"address", "certificate", b"certificate", "count", b"count", "first", b"first", "is_locked_out", b"is_locked_out", "last", b"last", "reason", b"reason", "user", b"user"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["address", b"address", "call", b"call", "certificate", b"certificate", "count", b"count", "first", b"first", "has_lost_permission", b"has_lost_permission", "is_locked_out", b"is_locked_out", "last", b"last", "reason", b"reason", "user", b"user"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
@@ -280,12 +288,15 @@ class Certificate(_message.Message):
     ISSUER_KEY_FIELD_NUMBER: _builtins.int
     SERIAL_FIELD_NUMBER: _builtins.int
     EXPIRES_FIELD_NUMBER: _builtins.int
+    LIFETIME_FIELD_NUMBER: _builtins.int
     subject: _builtins.str
     issuer: _builtins.str
     issuer_key: _builtins.str
     """The ID of the issuer's key, and the serial number, in hexadecimal."""
     serial: _builtins.str
     expires: _builtins.int
+    lifetime: _builtins.int
+    """The seconds for which it was issued."""
     def __init__(
         self,
         *,
@@ -294,10 +305,11 @@ class Certificate(_message.Message):
         issuer_key: _builtins.str = ...,
         serial: _builtins.str = ...,
         expires: _builtins.int = ...,
+        lifetime: _builtins.int = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["expires", b"expires", "issuer", b"issuer", "issuer_key", b"issuer_key", "serial", b"serial", "subject", b"subject"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["expires", b"expires", "issuer", b"issuer", "issuer_key", b"issuer_key", "lifetime", b"lifetime", "serial", b"serial", "subject", b"subject"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

@@ -125,8 +125,8 @@ class Endpoint:
             source.refresh()
         return [source.names for source in sources if source.error]
 
-    def expiries(self) -> Iterator[tuple[str, datetime.datetime]]:
-        """Reload what has changed, and yield when the certificate file and the CA file expire.
+    def expiries(self) -> Iterator[tuple[str, Certificate]]:
+        """Reload what has changed; yield each file with the certificate with which it expires.
 
         A chain expires with any of its certificates.  A CA file expires with the issuer of that
         chain, or else with its last CA: an expired CA next to its successor does no harm.
@@ -135,11 +135,11 @@ class Endpoint:
         if self._key_pair is not None:
             with suppress(Malformed):  # peers will reject it and say why
                 chain = [parse_certificate(der) for der in self._key_pair.refresh().chain]
-                yield self._key_pair.names[0], min(one.not_after for one in chain)
+                yield self._key_pair.names[0], min(chain, key=lambda one: one.not_after)
         if self._roots is not None:
             roots = self._roots.refresh()
             issuers = [ca for one in chain for ca in roots.named(one.issuer)]
-            yield self._roots.names[0], max(ca.not_after for ca in issuers or roots.all())
+            yield self._roots.names[0], max(issuers or roots.all(), key=lambda ca: ca.not_after)
 
     def revocation_watch(self) -> RevocationWatch | None:
         """A new watch for open connections; None without a revocation list."""

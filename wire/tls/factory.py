@@ -20,8 +20,7 @@ from trioetcd.wire.tls.errors import PeerRefused, TLSError
 from trioetcd.wire.tls.settings import TLSSettings, check_allowed, check_versions
 
 if TYPE_CHECKING:
-    from datetime import datetime
-
+    from trioetcd.wire.certificates.certificate import Certificate
     from trioetcd.wire.certificates.verification import Deprecation
     from trioetcd.wire.tls.endpoint import Endpoint
     from trioetcd.wire.tls.engine import TLSEngine
@@ -82,7 +81,7 @@ class ServerTLS:
         """See `Endpoint.reload_failures`."""
         return self._endpoint.reload_failures()
 
-    def expiries(self) -> Iterable[tuple[str, datetime]]:
+    def expiries(self) -> Iterable[tuple[str, Certificate]]:
         """See `Endpoint.expiries`."""
         return self._endpoint.expiries()
 
@@ -149,7 +148,7 @@ class ClientTLS:
         """See `Endpoint.reload_failures`."""
         return self._endpoint.reload_failures() if any(self.settings._files) else []
 
-    def expiries(self) -> Iterable[tuple[str, datetime]]:
+    def expiries(self) -> Iterable[tuple[str, Certificate]]:
         """See `Endpoint.expiries`."""
         return self._endpoint.expiries() if any(self.settings._files) else ()
 

@@ -20,6 +20,7 @@ class Presented(NamedTuple):
     issuer_key: str = ""  # the ID of the CA's key, in hexadecimal: two CAs often have one name
     serial: str = ""  # in hexadecimal
     expires: int = 0  # Unix seconds; an intermediate CA may expire before the certificate does
+    lifetime: int = 0  # in seconds, of the one that expires first
 
 
 NO_CERTIFICATE, UNREADABLE = Presented(), Presented("(unreadable)")
@@ -36,13 +37,15 @@ def describe(chain: Chain, now: float, *, is_verified: bool) -> Presented:
         own, *cas = map(parse_certificate, chain if is_verified else chain[:1])
         if is_verified or len(own.subject) + len(own.issuer) <= MAX_NAME_BYTES:
             # The chain was verified without any CA that has expired, and with our copy of its root.
-            ends = (ca.not_after.timestamp() for ca in cas if not ca.is_self_issued)
+            used = (ca for ca in cas if not ca.is_self_issued and ca.not_after.timestamp() >= now)
+            first = min((own, *used), key=lambda one: one.not_after)
             return Presented(
                 bounded(str(own.subject_name)),
                 bounded(str(own.issuer_name)),
                 bounded(own.extensions.authority_key_id.hex()) if is_verified else "",
                 bounded(f"{own.serial:x}"),
-                int(min([own.not_after.timestamp(), *(end for end in ends if end >= now)])),
+                int(first.not_after.timestamp()),
+                int(first.lifetime),
             )
     return UNREADABLE
 

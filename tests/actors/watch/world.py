@@ -73,6 +73,9 @@ class Client:
     def push(self, frame: bytes, rest=()) -> None:
         self.frames.append(b"".join((frame, *rest)) if rest else frame)
 
+    def note_denial(self, access: object) -> None:
+        pass
+
     def stop(self) -> None:
         self.stopped = True
 

@@ -120,6 +120,37 @@ async def test_rejections_are_listed_with_their_reason_and_period(autojump_clock
     assert "0 rejected; rejections cover the last 1h0m0s" in await site.ctl("clients")
 
 
+async def test_a_refused_call_is_named(autojump_clock, site):
+    await site.enable_authentication()
+    await site.ctl("user add guest --no-password")
+    site.issue("guest", site.old)
+    async with site.client("guest") as client:
+        for call in (client.put("a", "secret"), client.get(b"\xff" * 999), client.auth.users()):
+            with pytest.raises(PermissionDenied):
+                await call
+    users, get, put = (row["call"] for row in (await site.listing())["rejected"])
+    assert (users, get[:11], put) == ("UserList", 'Range "\\xff', 'Put "a"')
+    assert len(get) < MAX_NAME_CHARACTERS + 10
+    assert 'permission denied (Put "a")' in await site.ctl("clients")
+
+
+@pytest.mark.parametrize("name", ["app", "nobody"])
+async def test_probes_are_not_listed(autojump_clock, site, name):
+    await site.enable_authentication()
+    for line in ("role add r", "role grant-permission r read a", "user grant-role app r"):
+        await site.ctl(line)
+    await site.ctl("user revoke-role app root")
+    site.issue(name, site.old)
+    async with (
+        site.client(name, user="app", password="secret", sync_endpoints=True) as client,
+        client.watch("a"),
+    ):
+        await trio.sleep(60)
+    checked = await site.terminal.run(*flags_of(name), "endpoint", "health")
+    assert "is healthy" in checked.out + checked.err
+    assert (await site.listing())["rejected"] == []
+
+
 @pytest.mark.parametrize("shape", ["simple", "json"])
 async def test_what_strangers_send_is_harmless_and_short(autojump_clock, site, shape):
     await site.enable_authentication()

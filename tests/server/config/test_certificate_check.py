@@ -121,7 +121,8 @@ def test_a_certificate_that_cannot_be_read_here_does_not_stop_the_member(tmp_pat
 
 
 def test_expiry_causes_a_warning(tmp_path: Path):
-    soon = make("m0", ROOT, names(), BOTH, ends=9 * DAY)
+    assert not warnings(tmp_path, make("m0", ROOT, names(), BOTH, ends=9 * DAY))  # short-lived
+    soon = make("m0", ROOT, names(), BOTH, begins=-90 * DAY, ends=9 * DAY)
     assert {message for message, _ in warnings(tmp_path, soon)} == {"certificate expires soon"}
     late = make("m0", ROOT, names(), BOTH, begins=-9 * DAY, ends=-DAY)
     assert [reason[:12] for _, reason in warnings(tmp_path, late, kind="")] == ["notAfter was"]

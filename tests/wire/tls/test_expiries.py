@@ -17,7 +17,7 @@ def test_expiries_follow_a_renewal_and_ignore_unrelated_cas(tmp_path):
         cert_file=pair.cert_file, key_file=pair.key_file, trusted_ca_file=authority.ca_file
     )
     for tls in (ServerTLS(settings, NullLog()), ClientTLS(settings, NullLog())):
-        assert dict(tls.expiries()) == {
+        assert {file: one.not_after for file, one in tls.expiries()} == {
             pair.cert_file: pair.certificate.not_valid_after_utc,
             authority.ca_file: authority.certificate.not_valid_after_utc,
         }

@@ -24,7 +24,7 @@ from trioetcd.wire.grpc.client.channel import Channel
 from trioetcd.wire.grpc.client.connection import ChannelConnection
 from trioetcd.wire.grpc.client.errors import CLOSED, ChannelClosed, Unavailable
 from trioetcd.wire.grpc.client.failures import classify
-from trioetcd.wire.grpc.health_probe import HAS_LEADER, MEMBERS_PATH, MEMBERS_PROBE
+from trioetcd.wire.grpc.health_probe import EMPTY_RANGE, HAS_LEADER, MEMBERS_PATH, MEMBERS_PROBE
 from trioetcd.wire.http2.headers import Headers
 from trioetcd.wire.net.network import Address
 from trioetcd.wire.pb.etcdserverpb import MemberListResponse, WatchResponse
@@ -38,7 +38,7 @@ DRAIN_SECONDS = 10.0  # for the writes that are open at a forgotten address
 # Recent servers want a login for the member list and the status.  But all of them reject a watch
 # of an empty range with a response that has the cluster's id, also without a login or a leader.
 _WATCH = "/etcdserverpb.Watch/Watch"
-_EMPTY_WATCH = b"\x0a\x06\x0a\x01b\x12\x01a"  # create_request (1): key (1) "b", range_end (2) "a"
+_EMPTY_WATCH = b"\x0a\x06\x0a\x01%b\x12\x01%b" % EMPTY_RANGE  # create_request: key, range_end
 _FORGOTTEN = "it has left the member list"
 _FOREIGN = "the server belongs to another cluster"
 _NAMELESS = "the server has not shown the id of its cluster"

@@ -9,6 +9,7 @@ from collections.abc import Iterator, Sequence
 
 from trioetcd.server.config.server import ServerConfig
 from trioetcd.wire.certificates.certificate import Certificate, certificates_in
+from trioetcd.wire.certificates.expiry import warning_seconds
 from trioetcd.wire.certificates.flaws import flaws_for, replacement_command
 from trioetcd.wire.certificates.verification import (
     CertificateRejected,
@@ -21,7 +22,6 @@ from trioetcd.wire.net.network import parse_url
 from trioetcd.wire.support.log import Log
 from trioetcd.wire.tls.files import read_file
 
-WARN_DAYS = 30  # before a certificate expires
 REFUSED = "certificate will be refused"
 REFUSED_BY_SOME = "certificate will be refused by some programs"
 EXPIRES = "certificate expires soon"
@@ -105,7 +105,7 @@ def _reasons(
         yield (REFUSED if flaw.is_fatal else REFUSED_BY_SOME), str(flaw)
     if any(flaw.is_fatal for flaw in flaws):
         return
-    if own.not_after < now + datetime.timedelta(days=WARN_DAYS):
+    if (own.not_after - now).total_seconds() < warning_seconds(own.lifetime):
         yield EXPIRES, f"notAfter is {own.not_after:%Y-%m-%d %H:%M} UTC"
     if trusted:
         try:

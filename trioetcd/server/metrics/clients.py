@@ -5,6 +5,8 @@ from typing import TYPE_CHECKING
 import trio
 
 from trioetcd.server.metrics.families import Family, gauge
+from trioetcd.wire.certificates.expiry import WARNING_SECONDS, warning_seconds
+from trioetcd.wire.tls.presented import Presented
 
 if TYPE_CHECKING:
     from trioetcd.server.api.roster.connections import Roster
@@ -12,7 +14,11 @@ if TYPE_CHECKING:
 
 async def families(roster: Roster) -> list[Family]:
     callers = await roster.survey()
-    expiries = [one.certificate.expires for one in callers if not one.refusal]
+    valid = (one.certificate for one in callers if not one.refusal)
+    expiries = [one.expires for one in valid if _counts(one, roster.unix_seconds())]
+    now = trio.current_time()
+    rejected = roster.rejections.recent(now)
+    deprived = (row.attempt for row in rejected if roster.has_lost_permission(row, now))
     return [
         gauge(
             "trioetcd_client_certificate_expiry_timestamp_seconds",
@@ -27,6 +33,17 @@ async def families(roster: Roster) -> list[Family]:
         gauge(
             "trioetcd_clients_locked_out",
             "Clients that used to work, and whose latest attempt was recently rejected.",
-            roster.rejections.count_locked_out(trio.current_time()),
+            roster.rejections.count_locked_out(now),
+        ),
+        gauge(
+            "trioetcd_clients_with_lost_permission",
+            "Clients that were recently refused a permission that their user had used.",
+            len({(one.host, one.user) for one in deprived}),
         ),
     ]
+
+
+def _counts(certificate: Presented, now: float) -> bool:
+    """A short-lived certificate is left out until it is due, so that alerts need no lifetime."""
+    period = warning_seconds(certificate.lifetime)
+    return period == WARNING_SECONDS or certificate.expires - now < period

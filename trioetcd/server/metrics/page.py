@@ -24,7 +24,7 @@ class Ports(Protocol):
 
     def reload_failures(self) -> set[str]: ...
 
-    def expiries(self) -> dict[str, float]: ...
+    def expiries(self) -> dict[str, tuple[float, float]]: ...
 
 
 class MetricsPage:
@@ -67,9 +67,14 @@ class MetricsPage:
             "trioetcd_tls_certificate_expiry_timestamp_seconds",
             "When a certificate or a CA that is in use expires, in Unix seconds.",
         )
-        for file, unix_seconds in sorted(self._ports.expiries().items()):
+        lifetime = gauge(
+            "trioetcd_tls_certificate_lifetime_seconds", "For how long that certificate was issued."
+        )
+        for file, (unix_seconds, seconds) in sorted(self._ports.expiries().items()):
             expiry.add(unix_seconds, file=file)
+            lifetime.add(seconds, file=file)
         yield expiry
+        yield lifetime
 
     def _peer_port(self) -> Iterator[Family]:
         yield gauge(

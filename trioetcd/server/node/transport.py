@@ -84,9 +84,13 @@ class Transport:
         """The TLS files that a restart would fail to load; a key pair is `CERTIFICATE,KEY`."""
         return {",".join(names) for tls in self._tls for names in tls.reload_failures()}
 
-    def expiries(self) -> dict[str, float]:
-        """When each certificate file in use expires, in Unix seconds."""
-        found = [(name, at.timestamp()) for tls in self._tls for name, at in tls.expiries()]
+    def expiries(self) -> dict[str, tuple[float, float]]:
+        """When each certificate file in use expires, in Unix seconds, and its lifetime."""
+        found = [
+            (name, (one.not_after.timestamp(), one.lifetime))
+            for tls in self._tls
+            for name, one in tls.expiries()
+        ]
         return dict(sorted(found, reverse=True))  # of a shared file, the earliest time stays
 
     def accepts_clients_as_peers(self) -> bool:

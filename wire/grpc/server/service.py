@@ -16,6 +16,7 @@ from typing import Any, Protocol
 
 from trioetcd.wire.back_pressure.backlog import LIST_BYTES, Account, Backlog, Backlogs
 from trioetcd.wire.errors import EtcdError, Refused, Status
+from trioetcd.wire.grpc.health_probe import is_health_check
 from trioetcd.wire.grpc.metadata import CLIENT_VERSION, Metadata, first
 from trioetcd.wire.http1.uploads import Uploads
 from trioetcd.wire.net.network import Peer
@@ -162,7 +163,9 @@ class UnaryCall:
     def refuse(self, error: EtcdError) -> None:
         if not self.closed:
             self.closed = True
-            self.context.peer.record.refused(error, self.context.metadata)
+            path, metadata = self.context.path, self.context.metadata
+            if not is_health_check(path, self.payload, metadata):
+                self.context.peer.record.refused(error, path, metadata)
             self.connection.refuse(self, error)
             if self.account is not None:
                 self.account.leave(self)

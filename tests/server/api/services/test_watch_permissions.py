@@ -195,7 +195,7 @@ class _Discarding:
     def offer(self, *_: object) -> bool:
         return True
 
-    push = stop = offer
+    push = stop = note_denial = offer
 
 
 async def test_many_watches_are_checked_in_slices_and_none_gets_a_later_change(

@@ -1,4 +1,4 @@
-"""Findings about clients that are locked out of the cluster, or soon will be.
+"""Findings about clients that are locked out of the cluster or of their keys, or soon will be.
 
 The metrics tell whether a member has such clients.  Only then is it asked for their names, which
 needs the role root.  Without the names, the finding remains.
@@ -12,25 +12,24 @@ from functools import partial
 
 from trioetcd.cli.ctl.session import Session
 from trioetcd.cli.moments import format_time
-from trioetcd.cli.tools.doctor.diagnosis import CERTIFICATE_DAYS
 from trioetcd.cli.tools.doctor.findings import Finding, Severity
 from trioetcd.cli.tools.monitor.clients import Listing, listing_of
 from trioetcd.cli.tools.monitor.cluster_facts import ClusterFacts, MemberFacts
 from trioetcd.cli.tools.own_access import own_certificate
+from trioetcd.wire.certificates.expiry import WARNING_SECONDS, warning_seconds
 from trioetcd.wire.pb import monitorpb
 from trioetcd.wire.support.fan_out import ask_all
 
 NAMED_CLIENTS = 5  # in one finding
 _LIST = "trioetcd ctl clients"
-_RESTART = (
-    "# then restart the client, because a connection keeps the certificate that it began with"
-)
+_RESTART = "# then restart the client, unless it is one of trioetcd's, which reconnect on their own"
 
 
 class Trouble(Enum):
     """The value is the metric that shows it."""
 
     LOCKED_OUT = "trioetcd_clients_locked_out"
+    LOST_PERMISSION = "trioetcd_clients_with_lost_permission"
     INVALID = "trioetcd_clients_with_invalid_certificate"
     EXPIRING = "trioetcd_client_certificate_expiry_timestamp_seconds"
 
@@ -39,27 +38,28 @@ class Trouble(Enum):
 class _Expiries:
     """Which certificates are reported.  This command's own has a finding already."""
 
-    before: float  # Unix seconds
+    now: float  # Unix seconds
     own: int | None  # when that one expires
     own_serial: str
 
     def include(self, certificate: monitorpb.Certificate) -> bool:
         is_own = (certificate.expires, certificate.serial) == (self.own, self.own_serial)
-        return 0 < certificate.expires < self.before and not is_own
+        soon = self.now + warning_seconds(certificate.lifetime)
+        return 0 < certificate.expires < soon and not is_own
 
 
 async def client_findings(session: Session, facts: ClusterFacts, now: float) -> list[Finding]:
     """At most one finding for each kind of trouble; `now` is in Unix seconds."""
-    soon = now + CERTIFICATE_DAYS * 86400
+    soon = now + WARNING_SECONDS
     shown = {one: _in_metrics(one, soon) for one in (*facts.members, *facts.replicas)}
     troubled = [one for one in shown if shown[one]]
     listings = await ask_all(troubled, partial(listing_of, session))
     if not listings:
         return []
     own = own_certificate(session)
-    expiries = _Expiries(soon, None, "")
+    expiries = _Expiries(now, None, "")
     if own is not None:
-        expiries = _Expiries(soon, int(own.not_after.timestamp()), f"{own.serial:x}")
+        expiries = _Expiries(now, int(own.not_after.timestamp()), f"{own.serial:x}")
     # For each trouble, the texts of its cases, each with the members that have seen it.
     cases = defaultdict[Trouble, dict[str, set[str]]](lambda: defaultdict(set))
     for one, listing in listings.items():
@@ -83,9 +83,11 @@ def _in_metrics(one: MemberFacts, soon: float) -> dict[Trouble, float]:
 
 def _named(found: monitorpb.ClientsResponse, expiries: _Expiries) -> Iterator[tuple[Trouble, str]]:
     for rejected in found.rejected:
+        who = _name(rejected.user, rejected.certificate, rejected.address)
         if rejected.is_locked_out:
-            who = _name(rejected.user, rejected.certificate, rejected.address)
             yield Trouble.LOCKED_OUT, f"{who}: {rejected.reason}"
+        elif rejected.has_lost_permission:
+            yield Trouble.LOST_PERMISSION, f"{who}: {rejected.call}"
     for one in found.connected:
         who = _name(one.user, one.certificate, one.host)
         if one.refusal:
@@ -131,6 +133,18 @@ def _finding(trouble: Trouble, evidence: str) -> Finding:
                 _LIST,
                 "# give the client the current password, certificate or CA file, and restart it",
                 "# if it is meant to be rejected, stop it; this warning ends 15 minutes later",
+            ),
+        )
+    if trouble is Trouble.LOST_PERMISSION:
+        return Finding(
+            Severity.WARNING,
+            "a client has lost a permission that it used",
+            evidence,
+            (
+                _LIST,
+                "# if that is a mistake, grant its user the role or the permission again, and "
+                "restart the client if it has lost a watch",
+                "# otherwise stop these calls; this warning ends 15 minutes after the last one",
             ),
         )
     if trouble is Trouble.INVALID:

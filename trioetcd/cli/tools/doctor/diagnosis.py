@@ -35,9 +35,9 @@ from trioetcd.cli.tools.monitor.cluster_facts import (
     ClusterFacts,
     MemberFacts,
 )
+from trioetcd.wire.certificates.expiry import warning_seconds
 
 BEHIND_ENTRIES = 5_000  # entries that a leader keeps for followers that lag
-CERTIFICATE_DAYS = 30
 READY_SHARE = 0.9  # share of the leader's log that a learner needs for promotion; etcd's value
 CLOCK_SECONDS = 3.0  # members report their time in whole seconds
 _KEEP_ALL_DATA = (
@@ -78,6 +78,7 @@ class Certificate:
     renew: str  # a line of `Finding.fix`
     deprecation: str = ""  # why etcd 3.6 rejects it
     is_of_member: bool = False
+    lifetime: float = 0.0  # in seconds; 0: unknown
 
     def finding(self, severity: Severity, words: str, evidence: str, fix: str) -> Finding:
         what = "the certificate of ", self.whose, f" {words}"
@@ -392,7 +393,7 @@ def _certificates(certificates: list[Certificate], now: datetime.datetime) -> It
             fix = "# replace it; for a new CA, see trioetcd manual security 'Replace the CA'"
             yield one.finding(Severity.WARNING, "is deprecated", one.deprecation, fix)
         left = (one.ends - now).days
-        if left < CERTIFICATE_DAYS:
+        if (one.ends - now).total_seconds() < warning_seconds(one.lifetime):
             severity = Severity.CRITICAL if left < 0 else Severity.WARNING
             words = f"expires in {left} day{'s' * (left != 1)}" if left >= 0 else "has expired"
             until = f"valid until {one.ends:%Y-%m-%d %H:%M} UTC"

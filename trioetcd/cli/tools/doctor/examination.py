@@ -34,6 +34,7 @@ if TYPE_CHECKING:
     from trioetcd.wire.certificates.certificate import Certificate as Parsed
 
 _EXPIRY = "trioetcd_tls_certificate_expiry_timestamp_seconds"
+_LIFETIME = "trioetcd_tls_certificate_lifetime_seconds"
 _EPOCH = datetime.datetime.fromtimestamp(0, datetime.UTC)
 _RENEW = "# renew it with the tool that created it"
 _DISCARDS_HISTORY = (
@@ -91,7 +92,9 @@ def _certificates(invocation: Invocation, facts: ClusterFacts) -> list[Certifica
     def describe(whose: str, chain: list[Parsed], renew: str, is_root: bool = False) -> Certificate:
         warnings = ((one, deprecation_warning(one, is_root=is_root)) for one in chain)
         deprecation = "; ".join(f"{one.display_name}: {text}" for one, text in warnings if text)
-        return Certificate(whose, chain[0].not_after, renew, deprecation)
+        return Certificate(
+            whose, chain[0].not_after, renew, deprecation, lifetime=chain[0].lifetime
+        )
 
     found = []
     for one in facts.members:
@@ -114,11 +117,13 @@ def _reported_certificates(facts: ClusterFacts, seen: list[Certificate]) -> list
     for one in facts.members:
         name = name_of(one)
         known = {other.ends for other in seen if other.whose == name or not other.is_of_member}
-        for labels, seconds in (one.metrics.values.get(_EXPIRY, {}) if one.metrics else {}).items():
+        metrics = one.metrics.values if one.metrics else {}
+        for labels, seconds in metrics.get(_EXPIRY, {}).items():
             ends = _EPOCH + datetime.timedelta(seconds=seconds)
             if ends not in known:
                 whose = f"{name} in {dict(labels).get('file', '')}"
-                found.append(Certificate(whose, ends, _RENEW, is_of_member=True))
+                lifetime = metrics.get(_LIFETIME, {}).get(labels, 0.0)
+                found.append(Certificate(whose, ends, _RENEW, is_of_member=True, lifetime=lifetime))
     return found
 
 

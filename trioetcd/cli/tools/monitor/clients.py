@@ -153,7 +153,8 @@ def _expiry(certificate: monitorpb.Certificate) -> str:
 
 
 def _why(one: monitorpb.RejectedClient) -> str:
-    return f"used to work: {one.reason}" if one.is_locked_out else one.reason
+    reason = f"{one.reason} ({one.call})" if one.call else one.reason
+    return f"used to work: {reason}" if one.is_locked_out or one.has_lost_permission else reason
 
 
 def _duration(seconds: int) -> str:
@@ -177,10 +178,12 @@ def _json(listing: Listing) -> dict[str, Any]:
             {
                 **_who_json(one),
                 "reason": one.reason,
+                "call": one.call,
                 "times": one.count,
                 "first": format_time(one.first),
                 "last": format_time(one.last),
                 "locked_out": one.is_locked_out,
+                "lost_permission": one.has_lost_permission,
             }
             for one in found.rejected
         ],

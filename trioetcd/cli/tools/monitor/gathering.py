@@ -15,7 +15,7 @@ from itertools import product
 
 import trio
 
-from trioetcd.cli.ctl.endpoints import alarms_of, reason_of, status_of
+from trioetcd.cli.ctl.endpoints import HEALTH_KEY, alarms_of, reason_of, status_of
 from trioetcd.cli.ctl.long_work import long_call_at
 from trioetcd.cli.ctl.member_http import fetch_page
 from trioetcd.cli.ctl.prometheus import parse
@@ -47,7 +47,6 @@ from trioetcd.wire.errors import (
 from trioetcd.wire.pb import etcdserverpb, monitorpb
 from trioetcd.wire.support.fan_out import ask_all
 
-PROBE_KEY = b"\0trioetcd ctl: nobody's key"
 NO_LOGIN = Reason("it has no leader, and a login needs one", Cause.NO_LOGIN)
 HASH_SECONDS = 120.0  # for a member that is responsive otherwise; the other findings wait for it
 DISK_LOOK_SECONDS = 0.25  # between two looks at a member whose disk probe is under way
@@ -206,7 +205,7 @@ async def _ask_endpoint(session: Session, one: MemberFacts, facts: ClusterFacts)
         read = await session.call_at(
             one.endpoint,
             "/etcdserverpb.KV/Range",
-            etcdserverpb.RangeRequest(key=PROBE_KEY, serializable=True),
+            etcdserverpb.RangeRequest(key=HEALTH_KEY, serializable=True, count_only=True),
             etcdserverpb.RangeResponse,
         )
         one.probe_seconds = (

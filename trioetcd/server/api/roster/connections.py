@@ -22,13 +22,20 @@ from typing import NamedTuple
 import trio
 
 from trioetcd.actors.auth.store import AuthStore
+from trioetcd.actors.auth.usage import Access, denied_access
 from trioetcd.server.api.pipeline.permissions import AUTHORIZATION, TOKEN
-from trioetcd.server.api.roster.rejections import Attempt, Identity, Rejections
+from trioetcd.server.api.roster.rejections import (
+    LOCKED_OUT_SECONDS,
+    Attempt,
+    Identity,
+    Rejection,
+    Rejections,
+)
 from trioetcd.wire import errors
 from trioetcd.wire.net.connection_problems import CERTIFICATE_ALERTS, ConnectionProblem
 from trioetcd.wire.net.network import Peer, PeerRecord, host_of
 from trioetcd.wire.tls.factory import ServerTLS
-from trioetcd.wire.tls.presented import Chain, Presented, bounded, describe
+from trioetcd.wire.tls.presented import MAX_NAME_CHARACTERS, Chain, Presented, bounded, describe
 
 MAX_REASON_CHARACTERS = 200
 MAX_USERS = 16  # that are listed for one connection; a proxy's connection may have any number
@@ -79,6 +86,11 @@ class Roster:
             if not number % SLICE_CONNECTIONS:
                 await trio.lowlevel.checkpoint()
         return found
+
+    def has_lost_permission(self, row: Rejection, now: float) -> bool:
+        """Whether a recent call was refused for a permission that was used, and is not back."""
+        is_recent = now - row.last < LOCKED_OUT_SECONDS
+        return is_recent and row.lost is not None and self.auth.has_lost(row.lost)
 
 
 class PortRoster:
@@ -154,6 +166,13 @@ def _of_handshake(host: str, certificate: Presented, chain: Chain) -> list[Ident
     return identities
 
 
+def _keys_of(access: Access) -> str:
+    """The key or the range of an access, as a short text."""
+    key, end = access.key[: MAX_NAME_CHARACTERS + 1], access.range_end[: MAX_NAME_CHARACTERS + 1]
+    keys = (key,) if end in (b"", key + b"\0") else (key, end)
+    return " to ".join(f'"{bounded(one.decode(errors="backslashreplace"))}"' for one in keys)
+
+
 class ConnectionRecord(PeerRecord):
     """One open connection, and the users that its calls have had.
 
@@ -209,29 +228,48 @@ class ConnectionRecord(PeerRecord):
                 self.port.roster.rejections.accept(self._identity(user, is_login=True))
             self._end_lack_of_login()
 
-    def refused(self, error: errors.EtcdError, metadata: Mapping[str, tuple[bytes, ...]]) -> None:
+    def refused(
+        self, error: errors.EtcdError, path: str, metadata: Mapping[str, tuple[bytes, ...]]
+    ) -> None:
+        method = path.rpartition("/")[2]
         if isinstance(error, errors.UserEmpty):
-            self.lacks_login(str(error))
+            self.lacks_login(str(error), method)
         elif isinstance(error, _BAD_TOKEN):
             token = metadata.get(TOKEN) or metadata.get(AUTHORIZATION)
             if token is not None:  # otherwise permissions have changed during the call
-                self._reject_user(self._latest_login, str(error), hash(token), is_login=True)
+                user = self._latest_login
+                self._reject_user(user, str(error), method, hash(token), is_login=True)
+        elif access := denied_access(error):
+            self._deny(access.user, str(error), method, access)
         elif isinstance(error, _DENIED) and self.port.roster.auth.enabled:
             if not self._latest_user:  # a certificate without a common name, and no token
-                self.lacks_login(f"it has not logged in: {error}")
+                self.lacks_login(f"it has not logged in: {error}", method)
             elif self._latest_user not in self.port.roster.auth.users:
-                self._reject_user(self._latest_user, NO_SUCH_USER, is_login=False)
-            elif isinstance(error, errors.PermissionDenied):  # its other calls may well work
-                self._add_rejection(self._latest_user, str(error), None)
+                self._reject_user(self._latest_user, NO_SUCH_USER, method, is_login=False)
+            elif isinstance(error, errors.PermissionDenied):
+                self._deny(self._latest_user, str(error), method, None)
+
+    def lost_watch(self, denial: errors.EtcdError) -> None:
+        access = denied_access(denial)
+        if access is not None and access.user in self.port.roster.auth.users:
+            self._deny(access.user, str(denial), "Watch", access)
 
     def refused_login(self, user: str, reason: str) -> None:
-        self._reject_user(user, reason, is_login=True)
+        self._reject_user(user, reason, "", is_login=True)
 
-    def lacks_login(self, reason: str) -> None:
-        """Health probes have no login either, so only a connection that has worked counts."""
+    def lacks_login(self, reason: str, method: str = "") -> None:
+        """Strangers have no login either, so only a connection that has worked counts."""
         has_worked = self._predates_auth and not self.users
         self._has_lacked_login |= has_worked
-        self._add_rejection("", reason, self._identity("") if has_worked else None)
+        self._add_rejection("", reason, method, self._identity("") if has_worked else None)
+
+    def _deny(self, user: str, reason: str, method: str, access: Access | None) -> None:
+        """Record the lack of a permission.  The client's other calls may well work."""
+        roster = self.port.roster
+        attempt = Attempt(self.host, self.certificate, bounded(user), reason, method)
+        call = f"{method} {_keys_of(access)}" if access and access.key else method
+        lost = access if access and roster.auth.has_lost(access) else None
+        roster.rejections.reject(attempt, trio.current_time(), None, call=call, lost=lost)
 
     def _end_lack_of_login(self) -> None:
         if self._has_lacked_login:
@@ -239,19 +277,26 @@ class ConnectionRecord(PeerRecord):
             self.port.roster.rejections.accept(self._identity(""))
 
     def _reject_user(
-        self, user: str, reason: str, token: int | None = None, *, is_login: bool
+        self, user: str, reason: str, method: str, token: int | None = None, *, is_login: bool
     ) -> None:
         """Record that a user's credentials were refused; `token` is a hash of the refused token."""
         self._accepted_user = None
         identity = self._identity(user, is_login=is_login)
         has_worked = user and self.port.roster.rejections.has_accepted(identity)
-        self._add_rejection(user, reason, identity if has_worked else None, token)
+        self._add_rejection(user, reason, method, identity if has_worked else None, token)
 
     def _add_rejection(
-        self, user: str, reason: str, identity: Identity | None, token: int | None = None
+        self,
+        user: str,
+        reason: str,
+        method: str,
+        identity: Identity | None,
+        token: int | None = None,
     ) -> None:
         attempt = Attempt(self.host, self.certificate, bounded(user), reason)
-        self.port.roster.rejections.reject(attempt, trio.current_time(), identity, token)
+        self.port.roster.rejections.reject(
+            attempt, trio.current_time(), identity, token, call=method
+        )
 
     def _identity(self, user: str, *, is_login: bool = False) -> Identity:
         return Identity(self.host, self.certificate.subject, bounded(user), is_login)

@@ -2,7 +2,8 @@
 
 Anybody can cause a rejection, so a rejection alone is no sign of trouble.  A client is *locked out*
 if this member has accepted the same `Identity` before, and has not accepted it since the rejection.
-Such rejections have a table of their own, from which strangers cannot displace them.
+Such rejections have a table of their own, from which strangers cannot displace them.  So have the
+calls of a client that has *lost a permission* which it used, although its other calls may work.
 
 Pure: callers pass the time.
 """
@@ -13,6 +14,7 @@ from dataclasses import dataclass
 from itertools import count
 from typing import NamedTuple
 
+from trioetcd.actors.auth.usage import Access
 from trioetcd.wire.tls.presented import Presented
 
 KEPT_SECONDS = 3600.0  # for which a rejection is listed
@@ -40,6 +42,7 @@ class Attempt(NamedTuple):
     certificate: Presented
     user: str
     reason: str
+    method: str = ""  # such as "Put", if a permission was lacking
 
 
 @dataclass(slots=True)
@@ -54,6 +57,8 @@ class Rejection:
     order: int = 0  # of the last one, among all acceptances and rejections
     token: int | None = None  # a hash of the last one's token, if that was the reason
     token_since: float = 0.0  # when that token was first rejected
+    call: str = ""  # the last one's method, with the keys for which a permission was lacking
+    lost: Access | None = None  # the last one's, if the user had used the permission for it
 
 
 class Rejections:
@@ -94,19 +99,27 @@ class Rejections:
         return None
 
     def reject(
-        self, attempt: Attempt, now: float, identity: Identity | None, token: int | None = None
+        self,
+        attempt: Attempt,
+        now: float,
+        identity: Identity | None,
+        token: int | None = None,
+        *,
+        call: str = "",
+        lost: Access | None = None,
     ) -> None:
         """Record a rejection, with the `identity` of a client that used to work.
 
         Tokens expire routinely, so one locks a client out only if the client keeps sending it.
         """
-        table = self._of_others if identity is None else self._of_known
+        table = self._of_others if identity is None and lost is None else self._of_known
         row = table.pop(attempt, None)
         if row is None or row.last < now - KEPT_SECONDS:
             row = Rejection(attempt, identity, now)
         if token != row.token:
             row.token, row.token_since = token, now
         row.identity, row.last, row.order = identity, now, next(self._order)
+        row.call, row.lost = call, lost
         row.count += 1
         table[attempt] = row
         if len(table) > MAX_REJECTIONS:

@@ -41,6 +41,8 @@ async def report(roster: Roster) -> monitorpb.ClientsResponse:
             first=int(row.first + to_unix),
             last=int(row.last + to_unix),
             is_locked_out=rejections.is_locked_out(row, now),
+            call=row.call,
+            has_lost_permission=roster.has_lost_permission(row, now),
         )
     return response
 

@@ -16,6 +16,7 @@ from functools import partial
 import trio
 
 from trioetcd.actors.auth.tokens import Principal
+from trioetcd.actors.auth.usage import Access
 from trioetcd.actors.cluster.versions import is_below
 from trioetcd.actors.kernel import ActorStopped, Continuation
 from trioetcd.actors.watch.actor import Requests, WatchHub
@@ -28,6 +29,7 @@ from trioetcd.server.api.pipeline.reads import Reads
 from trioetcd.server.api.pipeline.request_parser import parse_streamed
 from trioetcd.wire.errors import Compacted, EtcdError, Stopped
 from trioetcd.wire.grpc.go_clients import is_go_proxy
+from trioetcd.wire.grpc.health_probe import EMPTY_RANGE
 from trioetcd.wire.grpc.metadata import Metadata, is_own_client
 from trioetcd.wire.grpc.server.service import Registry, ServerStream, Stamped
 from trioetcd.wire.grpc.server.streaming_call import consume
@@ -153,7 +155,9 @@ class WatchService:
         try:
             user = await self._permissions.require_read(stream.context, key, end)
         except EtcdError as refusal:
-            stream.context.peer.record.refused(refusal, stream.context.metadata)
+            if (key, end) != EMPTY_RANGE:
+                context = stream.context
+                context.peer.record.refused(refusal, context.path, context.metadata)
             await self._send(stream, hub_stream, go_error_text(refusal))
         else:
             self._note_user(stream, hub_stream, user)
@@ -205,6 +209,9 @@ class StreamSink:
     def push(self, frame: bytes, rest: Sequence[bytes] = ()) -> None:
         self._stream.send_framed(frame, rest)
         self._client.bytes += len(frame) + sum(map(len, rest)) if rest else len(frame)
+
+    def note_denial(self, access: Access) -> None:
+        self._stream.context.peer.record.lost_watch(access.denial())
 
     def stop(self, reason: EtcdError | None = None) -> None:
         self.reason, self._limit = reason or self.reason, 0

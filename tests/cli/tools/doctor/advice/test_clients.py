@@ -8,7 +8,7 @@ import trio
 
 from tests.cli.tools.secure_member import ADDRESS, flags_of, open_site, write
 from tests.wire.certificates import forge
-from trioetcd.errors import EtcdError
+from trioetcd.errors import EtcdError, PermissionDenied
 from trioetcd.server.api.roster.rejections import LOCKED_OUT_SECONDS, RENEWAL_SECONDS
 from trioetcd.wire.pb import etcdserverpb
 
@@ -29,7 +29,7 @@ async def site(tmp_path, monkeypatch):
 
 
 async def test_a_connected_clients_certificate_is_renewed_in_time(autojump_clock, site):
-    site.issue("app", site.old, ends=5 * DAY)
+    site.issue("app", site.old, begins=-360 * DAY, ends=5 * DAY)
     async with site.client("app") as client:
         await client.get("key")
         await site.expect(
@@ -38,8 +38,105 @@ async def test_a_connected_clients_certificate_is_renewed_in_time(autojump_clock
         )
         assert "10.0.0.7" in await site.run_advised("clients")
         site.issue("app", site.old)
+        await trio.sleep(5)
+        await site.expect_no_finding()
+
+
+@pytest.mark.parametrize(
+    ("days", "left", "is_due"),
+    [
+        (1, 0.11, False),
+        (1, 0.09, True),
+        (90, 10, False),
+        (90, 8, True),
+        (999, 31, False),
+        (999, 29, True),
+    ],
+)
+@pytest.mark.parametrize("owner", ["app", "root", "m1"])
+async def test_a_short_lived_certificate_is_due_only_in_its_last_tenth(
+    autojump_clock, site, owner, days, left, is_due
+):
+    site.issue(owner, site.old, forge.names("m1"), begins=(left - days) * DAY, ends=left * DAY)
     async with site.client("app") as client:
         await client.get("key")
+        assert ("expires" in await site.doctor()) == is_due
+
+
+async def give_app_a_role(site) -> None:
+    await site.enable_authentication()
+    for line in (
+        "role add shop",
+        "role grant-permission shop readwrite shop/ --prefix",
+        "role grant-permission shop readwrite spare/ --prefix",
+        "user grant-role app shop",
+        "user revoke-role app root",
+    ):
+        await site.ctl(line)
+
+
+CALLS = {
+    "Put": lambda client: client.put("shop/a", "value"),
+    "Range": lambda client: client.get("shop/a"),
+    "DeleteRange": lambda client: client.delete("shop/a"),
+    "Txn": lambda client: client.create("shop/a", "value"),
+}
+
+
+@pytest.mark.parametrize("method", CALLS)
+@pytest.mark.parametrize("login", [{}, {"user": "app", "password": "secret"}])
+async def test_a_lost_permission_is_granted_again(autojump_clock, site, method, login):
+    await give_app_a_role(site)
+    async with site.client("app", **login) as client:
+        await CALLS[method](client)
+        await site.ctl("user revoke-role app shop")
+        await site.expect_no_finding()
+        with pytest.raises(PermissionDenied):
+            await CALLS[method](client)
+        await site.expect(
+            "a client has lost a permission that it used",
+            advice=["grant its user the role or the permission again"],
+        )
+        assert (
+            f'user app with certificate "app" at 10.0.0.7: {method} "shop/a"' in await site.doctor()
+        )
+        assert "used to work" in await site.run_advised("clients")
+        await site.ctl("user grant-role app shop")
+        await site.expect_no_finding()
+        await CALLS[method](client)
+
+
+async def test_a_watch_that_is_meant_to_lose_its_permission_is_not_repeated(autojump_clock, site):
+    await give_app_a_role(site)
+    async with site.client("app") as client, client.watch(prefix="shop/") as watch:
+        await site.ctl("role revoke-permission shop shop/ --prefix")
+        with pytest.raises(PermissionDenied):
+            await anext(watch)
+        await site.expect("lost a permission", advice=["otherwise stop these calls"])
+        assert 'Watch "shop/" to "shop0"' in await site.doctor()
+        await trio.sleep(15 * 60)
+        await site.expect_no_finding()
+
+
+async def test_the_loss_of_the_role_root_is_reported(autojump_clock, site):
+    await site.enable_authentication()
+    async with site.client("app") as client:
+        await client.auth.users()
+        await site.ctl("user revoke-role app root")
+        with pytest.raises(PermissionDenied):
+            await client.auth.users()
+    assert "10.0.0.7: UserList" in await site.doctor()
+
+
+async def test_a_permission_that_was_never_used_is_not_lost(autojump_clock, site):
+    await give_app_a_role(site)
+    async with site.client("app") as client:
+        await client.get("shop/a")
+        await site.ctl("role revoke-permission shop spare/ --prefix")
+        await site.ctl("role grant-permission shop read shop/ --prefix")
+        for call in (client.get("spare/a"), client.get("other"), client.put("shop/a", "")):
+            with pytest.raises(PermissionDenied):
+                await call
         await site.expect_no_finding()
 
 
@@ -249,9 +346,9 @@ async def test_a_ca_that_is_replaced_in_the_right_order_causes_no_finding(autoju
 async def test_a_user_without_root_gets_the_findings_without_names(autojump_clock, site):
     await site.enable_authentication()
     await site.ctl("user add guest --no-password")
-    site.issue("guest", site.new, ends=5 * DAY)
+    site.issue("guest", site.new, begins=-360 * DAY, ends=5 * DAY)
     assert "connected client" not in await site.doctor(*flags_of("guest"))
-    site.issue("soon", site.new, ends=2 * DAY)
+    site.issue("soon", site.new, begins=-360 * DAY, ends=2 * DAY)
     async with site.client("app") as forgotten, site.client("soon") as soon:
         await forgotten.get("key")
         await soon.maintenance.status()
