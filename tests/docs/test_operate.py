@@ -60,6 +60,7 @@ SESSIONS = {
         "security.md#Renew certificates",
         f"{PAGES}/application.md",
     ),
+    "second_runs": (*INSTALL, f"{PAGES}/second_runs.md"),
     "year": year(seed=1),
     "clones": (
         *INSTALL,
@@ -142,10 +143,21 @@ def test_every_seed_plays_every_procedure():
 @pytest.mark.parametrize("pages", SESSIONS.values(), ids=list(SESSIONS))
 @pytest.mark.realtime
 def test_the_commands_do_what_the_pages_say(pages: tuple[str, ...]):
+    play(*(str(OPERATE / page) for page in pages))
+
+
+@pytest.mark.timeout(SECONDS + 10)
+@pytest.mark.realtime
+def test_a_single_member_restarts_with_force():
+    printed = play("--show", str(OPERATE / PAGES / "single_member.md"))
+    assert "with --force, it restarts" in printed
+
+
+def play(*arguments: str) -> str:
     if not has_machines():
         missing("root, namespaces and a bridge between them")
     done = subprocess.run(
-        [sys.executable, "-m", "tests.docs.machines", *(str(OPERATE / page) for page in pages)],
+        [sys.executable, "-m", "tests.docs.machines", *arguments],
         cwd=ROOT,
         stdout=subprocess.PIPE,
         stderr=subprocess.STDOUT,
@@ -154,6 +166,7 @@ def test_the_commands_do_what_the_pages_say(pages: tuple[str, ...]):
     )
     assert_in_time(done.returncode != os.EX_TEMPFAIL, done.stdout)
     assert done.returncode == 0, done.stdout
+    return done.stdout
 
 
 def restores() -> dict[str, str]:

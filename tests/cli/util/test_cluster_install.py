@@ -10,49 +10,18 @@ from pathlib import Path
 import pytest
 
 from tests.architecture.source import ROOT
+from tests.cli.util.fake_machine import PROGRAM, FakeHost, install, prepared_folder
 from tests.cli.util.trees import tree
 from trioetcd.actors.backup.layout import History
 from trioetcd.actors.cluster.member import cluster_id, member_id
-from trioetcd.cli.errors import CommandFailed
+from trioetcd.cli.errors import REPLACEMENT_REFUSED_STATUS, CommandFailed
 from trioetcd.cli.util.cluster.contents import BACKUP_DROP_IN
-from trioetcd.cli.util.cluster.installation import Host, Installation, read_folder
-from trioetcd.cli.util.cluster.trial import try_settings
+from trioetcd.cli.util.cluster.installation import service, trial
+from trioetcd.cli.util.cluster.installation.folder import read_folder
+from trioetcd.cli.util.cluster.installation.trial import try_settings
 from trioetcd.wire.net.network import Address, RealNetwork
 
-PROGRAM = Path("/usr/local/lib/venv/bin/trioetcd")
-
-
-class FakeHost(Host):
-    """Records commands, and fails the one that contains `failing`."""
-
-    def __init__(self, root: Path) -> None:
-        self.root = root
-        self.commands: list[str] = []
-        self.failing = "nothing"
-        self.has_user = False
-        self.mount_point = "/mnt"
-        self.states: list[str] = []  # of the service, until the member serves its metrics
-        for directory in ("etc/systemd/system", "var/lib", "mnt/backup"):
-            (root / directory).mkdir(parents=True)
-
-    def path(self, absolute: str) -> Path:
-        return self.root / absolute.lstrip("/")
-
-    def mount_point_of(self, directory: str) -> str:
-        return self.mount_point
-
-    def has_metrics(self, address: Address) -> bool:
-        return not self.states
-
-    def run(self, *command: str, **_: object) -> str:
-        self.commands.append(" ".join(command))
-        if command[:2] == ("systemctl", "show"):
-            return f"{self.states.pop(0)}\n"
-        is_unknown = command == ("getent", "passwd", "etcd") and not self.has_user
-        if self.failing in self.commands[-1] or is_unknown:
-            raise CommandFailed("it has failed")
-        self.has_user = {"useradd": True, "userdel": False}.get(command[0], self.has_user)
-        return f"etcd:x:{os.getuid()}:{os.getgid()}::/:"
+ALL = (trial.ADDRESS, trial.PORTS, trial.BACKUP, trial.NO_OTHER_CLUSTER)
 
 
 @pytest.fixture
@@ -62,18 +31,7 @@ def host(tmp_path) -> FakeHost:
 
 @pytest.fixture
 def folder(run, tmp_path, monkeypatch) -> Path:
-    monkeypatch.chdir(tmp_path)
-    monkeypatch.setattr(os, "fsync", lambda _: None)
-    # The checkout may have a path that a unit cannot name.
-    monkeypatch.setattr(f"{Host.__module__}.CODE_DIRECTORIES", [str(PROGRAM.parent.parent)])
-    run("cluster", "init", "c", "a=127.0.0.1", "b=127.0.0.2", "--backup-to=/mnt/backup")
-    return tmp_path / "c/machines/a"
-
-
-def install(host: Host, folder: Path, program: Path = PROGRAM) -> Installation:
-    installation = Installation(host, read_folder(host, folder, program), program)
-    installation.install(is_behind_nat=False)
-    return installation
+    return prepared_folder(run, tmp_path, monkeypatch)
 
 
 @pytest.mark.parametrize("umask", [0, 0o077])
@@ -87,7 +45,7 @@ def test_the_files_get_their_modes_whatever_the_copy_and_the_umask_are(host, fol
         os.umask(earlier)
     modes = {name: mode for name, (_, mode) in tree(host.path("/etc/etcd")).items()}
     certificates = {"": 0o755, "/ca.pem": 0o644, "/a.pem": 0o644, "/a-key.pem": 0o640}
-    assert modes == {"etcd.env": 0o600, "root-password": 0o640} | {
+    assert modes == {"etcd.env": 0o600, "installed.json": 0o600, "root-password": 0o640} | {
         f"{certs}{name}": mode
         for certs in ("certs", "peer-certs")
         for name, mode in certificates.items()
@@ -152,28 +110,57 @@ def test_the_sandbox_shows_a_program_in_a_home_directory(host, folder):
 
 
 def test_only_a_joining_member_has_to_get_ready(host, folder, run, monkeypatch, tmp_path):
-    install(host, folder).start()
+    install(host, folder)
     assert host.commands[-1] == "systemctl start --no-block trioetcd.service"
     monkeypatch.chdir("c")
     run("cluster", "add", "d=127.0.0.4")
     other = FakeHost(tmp_path / "other")
-    install(other, folder.with_name("d")).start()
+    install(other, folder.with_name("d"))
     assert other.commands[-1] == "systemctl start trioetcd.service"
 
 
-def test_an_initial_member_is_waited_for_until_it_runs(host, folder, monkeypatch):
-    monkeypatch.setattr(f"{Installation.__module__}.POLL_SECONDS", 0)
-    installation = install(host, folder)
+def test_an_initial_member_is_waited_for_until_it_runs(host, folder):
     host.states = ["dead", "start", "start"]
-    installation.start()
+    install(host, folder)
     assert host.states == []
+
+
+def test_an_initial_member_that_exits_is_reported(host, folder):
     host.states = ["start", "auto-restart"]
     with pytest.raises(CommandFailed, match=r"did not start; .* has exited"):
-        installation.start()
-    monkeypatch.setattr(f"{Installation.__module__}.STEP_SECONDS", -1)
-    host.states = ["start"]
+        install(host, folder)
+    assert host.is_enabled
+
+
+def test_an_initial_member_that_hangs_is_reported(host, folder, monkeypatch):
+    monkeypatch.setattr(service, "STEP_SECONDS", -1)
+    host.states = ["start", "start"]
     with pytest.raises(CommandFailed, match=r"did not start; .* still starting"):
-        installation.start()
+        install(host, folder)
+
+
+@pytest.mark.parametrize("status", [1, REPLACEMENT_REFUSED_STATUS])
+@pytest.mark.parametrize("is_started_by_hand", [False, True])
+def test_only_a_refused_replacement_is_disabled(
+    host, folder, run, monkeypatch, status, is_started_by_hand
+):
+    monkeypatch.chdir("c")
+    assert run("cluster", "add", "--replace", "a=127.0.0.4").status == 0
+    host.exits = [status]
+    if is_started_by_hand:
+        install(host, folder, no_start=True)
+        with pytest.raises(CommandFailed):
+            host.run("systemctl", "start", "trioetcd.service")
+    with pytest.raises(CommandFailed, match="keeps trying" if status == 1 else "is disabled"):
+        install(host, folder, restart=True)
+    assert host.is_enabled == (status == 1)
+
+
+def test_a_dry_run_checks_a_new_machine_and_leaves_it_as_it_was(host, folder):
+    before = tree(host.root)
+    assert install(host, folder, dry_run=True).endswith("would install a\n")
+    assert (tree(host.root), host.has_user, host.process_id) == (before, False, 0)
+    assert host.checked["ETCD_KEY_FILE"] == (folder / "certs/a-key.pem").read_text()
 
 
 @pytest.mark.parametrize(
@@ -181,7 +168,7 @@ def test_an_initial_member_is_waited_for_until_it_runs(host, folder, monkeypatch
     [
         ("/var/lib/etcd/member/wal/0.wal", "already has data"),
         ("/var/lib/etcd/default/member/snap/db", "already has data"),
-        ("/etc/etcd/etcd.env", "already has settings in /etc/etcd/etcd.env"),
+        ("/etc/etcd/etcd.env", "line 1"),
         ("/etc/etcd/certs/ca.pem", "already has settings in /etc/etcd/certs/ca.pem"),
         ("/etc/systemd/system/trioetcd.service", "already has settings"),
     ],
@@ -195,12 +182,10 @@ def test_existing_data_and_settings_are_refused(host, folder, existing, cause):
     assert (tree(host.root), host.commands) == (before, [])
 
 
-def test_a_second_run_is_refused_unless_the_first_was_cut_short(host, folder):
+def test_a_second_run_completes_a_first_one_that_was_cut_short(host, folder):
     host.path("/var/lib/etcd/lost+found").mkdir(parents=True)
     install(host, folder)
     complete = tree(host.root)
-    with pytest.raises(CommandFailed, match="already has settings"):
-        install(host, folder)
     host.path("/etc/etcd/etcd.env").unlink()
     install(host, folder)
     assert tree(host.root) == complete
@@ -234,12 +219,12 @@ def test_no_other_users_id_is_shared(host, folder):
 
 
 @pytest.mark.parametrize("had_user", [False, True])
-@pytest.mark.parametrize("failing", ["version", "cluster.trial", "daemon-reload", "enable"])
+@pytest.mark.parametrize("failing", ["version", "installation.trial", "daemon-reload", "enable"])
 def test_a_failed_step_leaves_the_machine_as_it_was(host, folder, failing, had_user):
     host.failing, host.has_user, before = failing, had_user, tree(host.root)
     with pytest.raises(CommandFailed, match="it has failed"):
         install(host, folder)
-    assert (tree(host.root), host.has_user) == (before, had_user)
+    assert (tree(host.root), host.has_user, host.is_enabled) == (before, had_user, False)
 
 
 def test_a_wrong_or_damaged_folder_is_refused(host, folder):
@@ -268,20 +253,21 @@ def settings_with(backup: Path) -> dict[str, str]:
 
 async def test_the_trial_refuses_only_the_backup_of_another_cluster(tmp_path):
     variables = settings_with(tmp_path)
-    await try_settings(variables, is_behind_nat=False)
+    await try_settings(variables, ALL)
     assert tree(tmp_path) == {}
     (tmp_path / History(1, "0" * 8, "").name).mkdir()
     with pytest.raises(CommandFailed, match="another cluster"):
-        await try_settings(variables, is_behind_nat=False)
-    await try_settings(variables | {"ETCD_JOIN": "http://127.0.0.1:1"}, is_behind_nat=False)
+        await try_settings(variables, ALL)
+    await try_settings(variables, [trial.BACKUP])
+    await try_settings(variables | {"ETCD_JOIN": "http://127.0.0.1:1"}, ALL)
     (tmp_path / History(cluster_id([member_id([PEER_URL], "token")]), "0" * 8, "").name).mkdir()
-    await try_settings(variables, is_behind_nat=False)
+    await try_settings(variables, ALL)
 
 
 async def test_the_trial_refuses_a_destination_that_cannot_be_written(tmp_path):
     (tmp_path / "file").touch()
     with pytest.raises(CommandFailed, match="cannot write its backup"):
-        await try_settings(settings_with(tmp_path / "file"), is_behind_nat=False)
+        await try_settings(settings_with(tmp_path / "file"), ALL)
 
 
 async def test_the_trial_names_another_owner_of_the_destination(tmp_path, monkeypatch):
@@ -290,7 +276,7 @@ async def test_the_trial_names_another_owner_of_the_destination(tmp_path, monkey
     monkeypatch.setattr(os, "getuid", lambda: owner + 1)
     monkeypatch.setattr(os, "access", lambda *_: False)
     with pytest.raises(CommandFailed, match=f"belongs to the ID {owner}, .* have {owner + 1} here"):
-        await try_settings(settings_with(tmp_path / "file"), is_behind_nat=False)
+        await try_settings(settings_with(tmp_path / "file"), ALL)
 
 
 async def test_the_trial_refuses_a_port_that_is_taken(tmp_path):
@@ -299,4 +285,4 @@ async def test_the_trial_refuses_a_port_that_is_taken(tmp_path):
         url = f"http://127.0.0.1:{listener.socket.getsockname()[1]}"
         variables = settings_with(tmp_path) | {"ETCD_LISTEN_METRICS_URLS": url}
         with pytest.raises(CommandFailed, match="address already in use"):
-            await try_settings(variables, is_behind_nat=False)
+            await try_settings(variables, ALL)

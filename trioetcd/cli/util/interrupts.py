@@ -1,4 +1,4 @@
-"""Lets a command remove its temporary files before SIGINT or SIGTERM ends it."""
+"""Lets a command remove its temporary files, or finish a step, before a signal ends it."""
 
 import signal
 from collections.abc import Iterator
@@ -37,3 +37,26 @@ def unwinding_on_signals() -> Iterator[None]:
         raise
     finally:
         restore()
+
+
+@contextmanager
+def deferring_signals() -> Iterator[None]:
+    """SIGINT, SIGTERM and a hangup take effect after the block, unless the same one comes twice."""
+    numbers = [one for one in signal.Signals if one.name in ("SIGINT", "SIGTERM", "SIGHUP")]
+    earlier: dict[int, Any] = {}
+    received: list[int] = []
+
+    def defer(number: int, frame: object) -> None:
+        signal.signal(number, earlier[number])
+        received.append(number)
+
+    try:
+        with suppress(ValueError):  # only the main thread can handle signals
+            for number in numbers:
+                earlier[number] = signal.signal(number, defer)
+        yield
+    finally:
+        for taken, handler in earlier.items():
+            signal.signal(taken, handler)
+    if received:  # an error of the block says more, and ends the command too
+        signal.raise_signal(received[0])

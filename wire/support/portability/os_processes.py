@@ -172,6 +172,15 @@ else:
     steady_seconds = partial(time.clock_gettime, time.CLOCK_MONOTONIC)
 
 
+def unix_time_of_ticks(ticks: int) -> float:
+    """The Unix time of a moment in Linux's /proc, which counts clock ticks since the boot."""
+    if sys.platform == "linux":
+        booted = time.time() - time.clock_gettime(time.CLOCK_BOOTTIME)
+        return booted + ticks / os.sysconf("SC_CLK_TCK")
+    else:
+        raise NotImplementedError
+
+
 def suspended_seconds() -> float:
     """The time that `steady_seconds` has missed while the system was suspended."""
     if sys.platform == "linux":

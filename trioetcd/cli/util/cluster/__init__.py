@@ -5,5 +5,4 @@ settings      a member's variables, in the format of systemd's EnvironmentFile=
 contents      what the cluster's directory and a machine's folder contain
 directory     writes the cluster's directory, for `init` and `add`
 installation  puts a folder's files in place, for `install`
-trial         tries the installed settings, as the member's user
 """

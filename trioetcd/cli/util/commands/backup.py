@@ -5,7 +5,7 @@ import math
 import os.path
 import re
 import time
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator
 from contextlib import closing
 from dataclasses import replace
 from functools import partial
@@ -35,6 +35,7 @@ from trioetcd.server.offline.archive.histories import named_history
 from trioetcd.server.offline.archive.jump import archive_jump
 from trioetcd.server.offline.archive.promises import broken_promises, stopped_histories
 from trioetcd.server.offline.archive.replay import open_replay
+from trioetcd.server.offline.archive.restored import Restored
 from trioetcd.server.offline.archive.spans import Span, State, spans_of
 from trioetcd.server.offline.restore import check_task
 from trioetcd.server.offline.scratch import scratch_directory
@@ -220,7 +221,8 @@ def _verified(
 # -- restore
 
 
-def run_restore(invocation: Invocation) -> None:
+def run_restore(invocation: Invocation, amend: Callable[[Restored], None] = lambda _: None) -> None:
+    """`amend` may change the state before it is written to a data directory."""
     parsed = invocation.parsed
     url = _url(invocation, "restore", ("simple",))
     request = PointRequest(
@@ -250,6 +252,7 @@ def run_restore(invocation: Invocation) -> None:
         ):
             revision, history = found.revision, found.chain.history.id
             bump = archive_jump(revision, found.chain, found.chains, members, task.bump_revision)
+            amend(found)
             found.save(RealDisk(fsync=False), file, progress)
         record = partial(_record_ancestor, invocation.disk, found.chain.ancestor, progress)
         restore_file(invocation, replace(task, snapshot=file, bump_revision=bump), record)

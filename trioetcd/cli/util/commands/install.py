@@ -2,43 +2,51 @@
 
 from pathlib import Path
 
-from trioetcd.cli.errors import CommandFailed
+from trioetcd.cli.errors import CommandFailed, Misused
 from trioetcd.cli.pflag import Flag
-from trioetcd.cli.util.cluster import settings
 from trioetcd.cli.util.command import Command, Invocation
 from trioetcd.cli.util.commands.program import executable
 from trioetcd.cli.util.interrupts import unwinding_on_signals
 from trioetcd.wire.support import portability
 from trioetcd.wire.support.portability import os_files
 
+_SWITCHES = {
+    "dry-run": Flag(False, "Only show the changes, and check that the member would start"),
+    "overwrite": Flag(False, "Discard the settings and files that were edited on this machine"),
+    "restart": Flag(False, "Restart the member if necessary, once the cluster can do without it"),
+    "force": Flag(False, "With --restart, neither ask the cluster nor take its lock"),
+    "restore": Flag(False, "Rebuild a lost cluster on this machine, from its continuous backup"),
+    "no-start": Flag(False, "Enable the service, but do not start it"),
+    "behind-nat": Flag(False, "Accept a member's address that this machine does not have"),
+}
+
 
 def install(invocation: Invocation) -> None:
-    from trioetcd.cli.util.cluster.installation import Host, Installation, read_folder
+    from trioetcd.cli.util.cluster.installation.folder import read_folder
+    from trioetcd.cli.util.cluster.installation.host import Host
+    from trioetcd.cli.util.cluster.installation.run import Options, Run
+    from trioetcd.cli.util.cluster.installation.service import Service
 
     path = Path(invocation.only_argument("cluster install requires this machine's folder"))
+    switches = {name.replace("-", "_"): invocation.parsed.is_on(name) for name in _SWITCHES}
+    options = Options(history=invocation.parsed.text("history"), **switches)
+    if options.force and not options.restart:
+        raise Misused("--force requires --restart")
+    if options.history and not options.restore:
+        raise Misused("--history requires --restore")
     if portability.NAME != "linux" or not os_files.is_root():
         raise CommandFailed("cluster install has to run as root, on Linux with systemd")
-    host, program = Host(), executable()
-    folder = read_folder(host, path, program)
-    installation = Installation(host, folder, program)
+    service = Service(Host(), executable())
+    folder = read_folder(service.host, path, service.program)
     with unwinding_on_signals():
-        installation.install(is_behind_nat=invocation.parsed.is_on("behind-nat"))
-    invocation.print(f"installed {folder.name}, with its settings in {settings.CONFIGURATION}\n")
-    if invocation.parsed.is_on("no-start"):
-        invocation.print("it starts with `systemctl start trioetcd`, or at the next boot\n")
-        return
-    installation.start()
-    serves = "has joined the cluster" if folder.joins else "serves once a majority is installed"
-    invocation.print(f"{folder.name} {serves}\n")
+        Run(service, folder, options, lambda line: invocation.print(f"{line}\n")).install()
 
 
 COMMAND = Command(
     ("cluster", "install"),
-    "Installs a machine's folder on this machine, and starts its member under systemd",
+    "Installs or updates a machine's folder on this machine, and runs its member under systemd",
     install,
     "<folder>",
-    flags={
-        "no-start": Flag(False, "Enable the service, but do not start it"),
-        "behind-nat": Flag(False, "Accept a member's address that this machine does not have"),
-    },
+    flags=_SWITCHES
+    | {"history": Flag("", "With --restore, the id of the timeline to use", may_be_empty=False)},
 )

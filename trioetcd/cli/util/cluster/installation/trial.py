@@ -1,12 +1,12 @@
 """Tries what a member needs of its machine: its address, its ports and the backup's destination.
 
 `install` runs this module as a program, with the member's user and variables.  It prints the first
-obstacle, and then exits with status 1.  It contacts no other member.
+obstacle, and then exits with status 1.  Its arguments name the checks.  It contacts no member.
 """
 
 import os
 import sys
-from collections.abc import Mapping, Sequence
+from collections.abc import Collection, Mapping, Sequence
 from contextlib import suppress
 
 import trio
@@ -25,22 +25,24 @@ from trioetcd.server.config.sources import ConfigError
 from trioetcd.wire.net.network import Address, NetworkError, RealNetwork, look_up, parse_url
 from trioetcd.wire.support.portability import os_files
 
-BEHIND_NAT = "--behind-nat"
+ADDRESS, PORTS, BACKUP = "address", "ports", "backup"
+NO_OTHER_CLUSTER = "no-other-cluster"  # has a backup at the destination
 
 
-async def try_settings(variables: Mapping[str, str], *, is_behind_nat: bool) -> None:
+async def try_settings(variables: Mapping[str, str], checks: Collection[str]) -> None:
     """Raises CommandFailed."""
     try:
         config = load([], variables, read_configuration)
         node, listen = config.node, config.listen
-        if not is_behind_nat:
+        if ADDRESS in checks:
             await _require_own_address(node)
-        for url in (*listen.client_urls, *listen.peer_urls, *listen.metrics_urls):
-            await _try_listening(parse_url(url))
+        if PORTS in checks:
+            for url in (*listen.client_urls, *listen.peer_urls, *listen.metrics_urls):
+                await _try_listening(parse_url(url))
     except (ConfigError, NetworkError) as error:
         raise CommandFailed(str(error)) from error
-    if node.backup_to:
-        _try_backup(node)
+    if node.backup_to and BACKUP in checks:
+        _try_backup(node, may_bootstrap=NO_OTHER_CLUSTER in checks and not node.join)
 
 
 async def _require_own_address(node: NodeSettings) -> None:
@@ -53,7 +55,7 @@ async def _require_own_address(node: NodeSettings) -> None:
             continue
     raise CommandFailed(
         f"this is the folder of {node.name}, but {address.host} is not an address of this machine: "
-        f"copy the right folder, or add {BEHIND_NAT} if that address is forwarded to this machine; "
+        f"copy the right folder, or add --behind-nat if that address is forwarded to this machine; "
         "if it is mistyped, see `trioetcd manual install 'Start the members'`"
     )
 
@@ -63,7 +65,7 @@ async def _try_listening(address: Address) -> None:
         await listener.aclose()
 
 
-def _try_backup(node: NodeSettings) -> None:
+def _try_backup(node: NodeSettings, *, may_bootstrap: bool) -> None:
     try:
         destination = open_archive(str(node.backup_to), node.backup_key_file).destination
         clusters = {history.cluster_id for history in histories_in(destination.folders())}
@@ -72,7 +74,7 @@ def _try_backup(node: NodeSettings) -> None:
         advice = _advice_on_owner(str(node.backup_to))
         raise CommandFailed(f"the member cannot write its backup: {error}{advice}") from error
     members = initial_members(node.initial_cluster, node.cluster_token).values()
-    if clusters and not node.join and cluster_id(one.id for one in members) not in clusters:
+    if clusters and may_bootstrap and cluster_id(one.id for one in members) not in clusters:
         raise CommandFailed(
             f"{destination.url} has the backup of another cluster, so the members would not begin "
             "a new one: give this cluster a destination of its own, or see `trioetcd manual backup "
@@ -94,7 +96,7 @@ def _advice_on_owner(directory: str) -> str:
 
 def main(arguments: Sequence[str]) -> str | None:
     try:
-        trio.run(lambda: try_settings(os.environ, is_behind_nat=BEHIND_NAT in arguments))
+        trio.run(lambda: try_settings(os.environ, arguments))
     except CommandFailed as error:
         return error.text
     return None

@@ -1,0 +1,13 @@
+"""`util cluster install`: puts a machine's folder in place, and runs its member under systemd.
+
+run               one run of the command, from its flags to its report
+host              the machine's files and programs
+folder            reads a machine's folder
+service           the member's service, as systemd knows it
+backup_directory  prepares the directory of the continuous backup
+trial             a program that tries the settings, as the member's user
+first             installs a folder on a machine that has no settings
+plan              decides what a folder changes on a machine that has settings
+update            carries a plan out, and takes it back if the member then fails
+turn              waits until the cluster can do without the member, and holds other machines back
+"""

@@ -1,0 +1,184 @@
+"""Updates a machine that has settings, and restarts its member on request.  `plan.py` decides.
+
+A member may be restarted by a later run than the one that has changed its files.  So the settings
+and units with which its process has started are saved in /run, where they last no longer than the
+process could.  They return if the new process exits.
+"""
+
+import json
+from collections.abc import Callable
+from contextlib import ExitStack, suppress
+
+from trioetcd.cli.errors import CommandFailed
+from trioetcd.cli.util.cluster.contents import SERVICE
+from trioetcd.cli.util.cluster.installation import backup_directory, trial
+from trioetcd.cli.util.cluster.installation.first import run_trials
+from trioetcd.cli.util.cluster.installation.folder import (
+    DROP_IN_FILE,
+    PASSWORD_FILE,
+    SERVICE_FILE,
+    SETTINGS_FILE,
+    UNIT_DIRECTORY,
+    Folder,
+    is_on,
+)
+from trioetcd.cli.util.cluster.installation.host import TookTooLong
+from trioetcd.cli.util.cluster.installation.plan import RECORD_FILE, plan_update
+from trioetcd.cli.util.cluster.installation.service import Service
+from trioetcd.cli.util.cluster.installation.turn import Cluster, WrongPassword
+from trioetcd.cli.util.cluster.settings import BACKUP_TO
+from trioetcd.cli.util.interrupts import deferring_signals
+
+SAVED_FILE = "/run/trioetcd-running.json"
+_READ_AT_START = {SETTINGS_FILE: "settings", SERVICE_FILE: "unit", DROP_IN_FILE: "unit"}
+
+
+class Update:
+    """One run on one machine.  All methods raise CommandFailed or OSError."""
+
+    def __init__(self, service: Service, folder: Folder) -> None:
+        self._service, self._host, self._folder = service, service.host, folder
+        self._installed = self._host.read([*folder.files, RECORD_FILE])
+        self.plan = plan = plan_update(folder, self._installed)
+        self.name = plan.after.get("ETCD_NAME", folder.name)
+        self.state = service.state()
+        self.caller = service.caller(SERVICE, plan.after)
+        self._has_new_backup = plan.after.get(BACKUP_TO) != plan.before.get(BACKUP_TO)
+        self._old_files = ExitStack()  # closing it puts them back
+
+    def refuse_edits(self) -> None:
+        if edits := ", ".join(self.plan.edits):
+            has_record = RECORD_FILE in self._installed
+            why = "edited on this machine" if has_record else "different, and there is no record"
+            raise CommandFailed(
+                f"{why}: {edits}; give the folder the same values with `trioetcd util cluster "
+                "update`, or add --overwrite to discard this machine's"
+            )
+
+    def pending(self) -> list[str]:
+        """The parts that the running member lacks once the plan is carried out."""
+        if not self.state.process_id:
+            return []
+        planned = (part for path, part in _READ_AT_START.items() if path in self.plan.files)
+        found = self._service.outdated_parts(self.state.process_id, self.plan.before)
+        return sorted({*planned, *found})
+
+    def affects_start(self) -> bool:
+        return not _READ_AT_START.keys().isdisjoint(self.plan.files)
+
+    def check(self) -> str:
+        if self._has_new_backup:
+            backup_directory.check(self._host, self.plan.after)
+        return self._service.check(self.caller, self.plan.files)
+
+    def write(self) -> None:
+        """After an error or a signal, the files are as they were."""
+        host, plan, account = self._host, self.plan, self.caller.account
+        with ExitStack() as undo:
+            if self._has_new_backup:
+                backup_directory.hand_over(host, plan.after, account, undo)
+                run_trials(host, self.caller, [trial.BACKUP])
+            self._save_running_files(undo)
+            has_units = any(path.startswith(UNIT_DIRECTORY) for path in plan.files)
+            files = undo.enter_context(ExitStack())
+            if has_units:
+                files.callback(self._service.reload_units)
+            for path, data in plan.files.items():
+                host.write(path, data, account, files)
+            if has_units or self.state.has_outdated_units:
+                self._service.reload_units()
+            self._old_files = files.pop_all()
+            undo.pop_all()
+
+    def has_unknown_password(self) -> bool:
+        """Whether the running cluster is known to reject a password that this run has written."""
+        if PASSWORD_FILE in self.plan.files and self.state.serves:
+            try:
+                Cluster(self._service, [self._folder.files[PASSWORD_FILE]])
+            except CommandFailed as error:
+                return isinstance(error, WrongPassword)
+        return False
+
+    # -- The restart
+
+    def restart(self, *, force: bool, say: Callable[[str], None]) -> None:
+        with ExitStack() as stack:
+            try:
+                if is_on(self.caller.variables, "ETCD_FORCE_NEW_CLUSTER"):
+                    raise CommandFailed(
+                        f"ETCD_FORCE_NEW_CLUSTER is set, so take it out of {SETTINGS_FILE} first"
+                    )
+                if not force:
+                    self._take_turn(stack, say)
+                if not self._service.state().process_id:
+                    raise CommandFailed("it has stopped meanwhile")
+            except CommandFailed as error:
+                raise CommandFailed(
+                    f"{self.name} has its files, but was not restarted: {error.text}"
+                ) from error
+            say(f"restarting {self.name}")
+            with deferring_signals():
+                self._restart_or_go_back()
+
+    def _take_turn(self, stack: ExitStack, say: Callable[[str], None]) -> None:
+        say(f"waiting until the cluster can do without {self.name}")
+        # The operator may change the cluster's password before or after the machines' files.
+        passwords = (self._folder.files[PASSWORD_FILE], self._installed.get(PASSWORD_FILE))
+        try:
+            cluster = Cluster(self._service, [*dict.fromkeys(filter(None, passwords))])
+            stack.enter_context(cluster.turn())
+        except CommandFailed as error:
+            raise CommandFailed(
+                f"{error.text}\nwith --force, it restarts even if clients then have to wait"
+            ) from error
+
+    def _restart_or_go_back(self) -> None:
+        service, plan, needs_peers = self._service, self.plan, not self.state.serves
+        see = "`journalctl -u trioetcd` shows why"
+        try:
+            service.restart(plan.after, needs_peers=needs_peers)
+        except TookTooLong as error:
+            raise CommandFailed(f"{self.name} does not serve yet; {see}: {error.text}") from error
+        except CommandFailed as error:
+            if "canceled" in error.text:  # by an operator's `systemctl stop`
+                raise
+            self._go_back()
+            try:
+                service.restart(plan.before, needs_peers=needs_peers)
+            except CommandFailed as second:
+                raise CommandFailed(
+                    f"{self.name} has exited, and does not start with its old files either; {see}"
+                ) from second
+            raise CommandFailed(
+                f"{self.name} has exited, and runs again with its old files; {see}"
+            ) from error
+        finally:
+            self._host.path(SAVED_FILE).unlink(missing_ok=True)
+
+    def _go_back(self) -> None:
+        self._old_files.close()
+        for path, text in self._saved_files().items():
+            if text is None:
+                self._host.path(path).unlink(missing_ok=True)
+            else:
+                self._host.write(path, text.encode("latin-1"), self.caller.account, ExitStack())
+        self._service.reload_units()
+
+    def _save_running_files(self, undo: ExitStack) -> None:
+        saved = self._saved_files()
+        if self.state.process_id and self.affects_start():
+            for path in self.plan.files.keys() & {*_READ_AT_START, RECORD_FILE}:
+                old = self._installed.get(path)
+                saved.setdefault(path, None if old is None else old.decode("latin-1"))
+            data = json.dumps({"process": self.state.process_id, "files": saved}).encode()
+            self._host.write(SAVED_FILE, data, self.caller.account, undo)
+        elif not saved:
+            self._host.path(SAVED_FILE).unlink(missing_ok=True)
+
+    def _saved_files(self) -> dict[str, str | None]:
+        """Those of the process that ran when this run began; None for a file that did not exist."""
+        with suppress(FileNotFoundError):
+            saved = json.loads(self._host.path(SAVED_FILE).read_bytes())
+            if saved["process"] == self.state.process_id:
+                return dict(saved["files"])
+        return {}
