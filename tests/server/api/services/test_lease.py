@@ -12,6 +12,8 @@ from tests.server.api.streams import FakeStream
 from tests.server.node.caller import Caller
 from tests.server.peer.cluster import three_members
 from tests.wire.hostile.peer import attacked, block, data, message, raw, request_fields
+from trioetcd.actors.lease.actor import RENEW, TimeLeft
+from trioetcd.actors.lease.soft_checkpoints import LONG_TTL, ROUND_SECONDS
 from trioetcd.server.api.pipeline import leases_router
 from trioetcd.server.api.pipeline.leases_router import LeasesRouter
 from trioetcd.server.config.node_settings import NodeSettings
@@ -202,13 +204,41 @@ async def test_a_renewal_that_waits_for_the_log_delays_no_other(
         monkeypatch.setattr(
             "trioetcd.actors.lease.queue.LeaseQueue.is_expired", lambda _, lease, now: lease == 1
         )
+        router, results = follower.node.parts.leases, {1: [], 2: []}
+        router.ask([router.query(one, RENEW, results[one].append) for one in results])
+        await trio.sleep(0.5)
+        assert results == {1: [], 2: [TimeLeft(60, 60, [])]}
+        assert forwarded == {LEASE_QUERIES: 1, LEASE_RENEW: 1}
+
+
+@pytest.mark.slow
+async def test_a_lone_renewal_that_waits_for_the_log_is_sent_once(autojump_clock, forwarded):
+    async with three_members() as cluster:
+        leader, follower = await leader_and_follower(cluster, 0)
+        await lease(leader.caller, "Grant", ID=1, TTL=LONG_TTL)
+        await trio.sleep(ROUND_SECONDS + 1)
+        assert leader.node.parts.lessor.soft_checkpoints.must_clear(1)
+        assert await renew(follower.caller, 1) == [(1, LONG_TTL)]
+        assert forwarded.total() == 1
+
+
+@pytest.mark.slow
+async def test_lone_renewals_that_wait_leave_a_way_for_others(
+    autojump_clock, forwarded, monkeypatch
+):
+    monkeypatch.setattr("trioetcd.server.api.pipeline.leases_router.SINGLE_RPCS", 1)
+    async with three_members() as cluster:
+        _, follower = await leader_and_follower(cluster, 2)
+        monkeypatch.setattr(
+            "trioetcd.actors.lease.queue.LeaseQueue.is_expired", lambda _, lease, now: lease == 1
+        )
         with trio.fail_after(1):
             async with trio.open_nursery() as nursery:
                 nursery.start_soon(renew, follower.caller, 1)
+                await trio.sleep(0.1)
                 assert await renew(follower.caller, 2) == [(2, 60)]
-                await trio.sleep(0.5)
                 nursery.cancel_scope.cancel()
-        assert forwarded[LEASE_RENEW] == 1
+        assert forwarded == {LEASE_RENEW: 1, LEASE_QUERIES: 1}
 
 
 @pytest.mark.slow

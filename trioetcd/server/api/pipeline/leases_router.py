@@ -262,12 +262,14 @@ class LeasesRouter:
 
     async def _forward_waiting(self, nursery: trio.Nursery) -> None:
         queries, self._to_forward = self._to_forward, []
+        # A batch would return a renewal that waits for the log, and so cost it a second round trip.
+        is_alone = len(queries) == 1 and self._single_rpcs.value > 0
         batched = []
         for query in queries:
-            if query.kind != KEYS:
-                batched.append(query)
-            else:
+            if is_alone or query.kind == KEYS:
                 nursery.start_soon(self._forward_alone, query)
+            else:
+                batched.append(query)
         for batch in _batches(batched):
             nursery.start_soon(self._forward_batch, batch, nursery)
 
