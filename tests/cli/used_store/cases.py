@@ -206,5 +206,5 @@ OTHER_FILES = {
     *("snapshot restore", "completion", "link", "link-etcd3", "version"),
     *(f"backup {word}" for word in ("list", "verify", "restore")),
     *(f"certs {word}" for word in ("init", "node", "client", "renew", "show", "check")),
-    *(f"cluster {word}" for word in ("init", "add", "install")),
+    *(f"cluster {word}" for word in ("init", "add", "update", "remove", "install")),
 }

@@ -1,17 +1,25 @@
-"""`util cluster init` and `add`: what they write, what they refuse, and what a failure leaves."""
+"""`cluster init`, `add` and `remove`: what they write and refuse, and what a failure leaves."""
 
 import errno
 import os
+import re
 import shutil
 import stat
 from itertools import count
 from pathlib import Path
 
 import pytest
+import trio
 import yaml
 
+from tests.architecture.source import ROOT
+from tests.cli.ctl.terminal import Terminal, say
 from tests.cli.util.trees import tree
 from tests.disk_faults import FailingCall
+from tests.sim.cluster import run_scenario
+from tests.sim.damage.repairs import until
+from tests.sim.joining import kill, roles, writing
+from trioetcd.actors.cluster.change_checks import HEALTH_INTERVAL
 from trioetcd.cli.ctl.flags import read_profile
 from trioetcd.cli.util.certificates import inspect, is_issued_by
 from trioetcd.cli.util.cluster.machines import parse_machines
@@ -242,18 +250,84 @@ def test_add_refuses_a_conflict(run, prod, machine, cause):
     assert tree(prod) == before
 
 
+def test_remove_undoes_add_and_keeps_the_files(run, prod):
+    before = tree(prod)
+    assert run("cluster", "add", "infra=10.0.0.4").status == 0
+    added = set(tree(prod).values())
+    done = run("cluster", "remove", "infra")
+    assert "certificates and the root password still work" in done.out
+    assert added <= set(tree(prod).values())
+    shutil.rmtree("set-aside")
+    assert tree(prod) == before
+
+
+def test_remove_needs_nothing_but_the_list(run, prod):
+    shutil.rmtree("machines/infra3")
+    for name in ("shared.env", "root-password", "certs/ca-key.pem"):
+        os.unlink(name)
+    assert run("cluster", "remove", "infra3").status == 0
+    assert (prod / "cluster.txt").read_text().split() == ["prod", *THREE[:2]]
+
+
+@pytest.mark.parametrize(
+    ("names", "cause"),
+    [
+        ("", "requires the name"),
+        ("infra1 infra2", "requires the name"),
+        ("infra2", "its machines are infra1"),
+        ("root", "no machine named"),
+        ("../certs", "no machine named"),
+        ("infra1", "only machine"),
+    ],
+)
+def test_remove_refuses_a_mistake(run, prod, names, cause):
+    assert [run("cluster", "remove", name).status for name in ("infra2", "infra3")] == [0, 0]
+    before = tree(prod)
+    assert cause in run("cluster", "remove", *names.split()).err
+    assert tree(prod) == before
+
+
+@pytest.mark.slow
+def test_the_steps_after_remove_lose_no_write(run, prod):
+    """The steps on the machine are the manual's, which `tests/docs/year.py` carries out."""
+    assert run("cluster", "add", "m3=10.0.0.4").status == 0
+    removal, *on_machine = re.findall(
+        r"(?m)^     (?!trioetcd manual)(.*)", run("cluster", "remove", "m3").out
+    )
+    assert removal == "trioetcd ctl member remove m3"
+    assert (
+        "\n".join(["# on infra4", *on_machine, "```"])
+        in (ROOT / "docs/operate/members.md").read_text()
+    )
+
+    async def play(cluster) -> None:
+        await trio.sleep(HEALTH_INTERVAL + 1)
+        removed = cluster.members[2].node.parts.removed
+        async with writing(cluster, pause=0.5):
+            terminal = Terminal(cluster.network.host("user"))
+            await say(terminal, f"--endpoints={cluster.members[0].address}", *removal.split()[2:])
+            await until(removed.is_set)
+            await kill(cluster.members[2])  # `serve` exits here
+        assert await roles(cluster) == ["m1", "m2"]
+
+    run_scenario(1, play)
+
+
 def test_add_needs_the_clusters_directory_for_itself(run, prod, monkeypatch):
     descriptor = os_files.open_directory(prod)
     os_files.lock_file(descriptor)
-    assert "another `cluster add`" in run("cluster", "add", "a=h").err
+    assert "another `cluster` command" in run("cluster", "add", "a=h").err
     os.close(descriptor)
     monkeypatch.chdir("..")
     assert "run this command in the directory" in run("cluster", "add", "a=h").err
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize("command", ["init other a=h", "add --replace infra3=10.0.0.13"])
+@pytest.mark.parametrize(
+    "command", ["init other a=h", "add --replace infra3=10.0.0.13", "update", "remove infra3"]
+)
 def test_a_failed_system_call_leaves_everything_as_it_was(run, prod, command):
+    (prod / "root-password").write_text("another")
     before = tree(prod)
     for position in count(step=3):
         failing = FailingCall(prod, position, errno.ENOSPC)

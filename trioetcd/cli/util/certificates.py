@@ -24,6 +24,7 @@ from trioetcd.wire.certificates.verification import Purpose
 
 CA = "ca"  # the name of its files
 CA_DAYS, DAYS = 3650, 365  # of validity, by default
+WARN_DAYS = 30  # before its end, a certificate is due for renewal
 # Certificates are backdated by this much, because clocks differ.
 SKEW = datetime.timedelta(hours=1)
 RSA_BITS = 3072

@@ -72,9 +72,9 @@ def administrator_files(cluster: Cluster, now: datetime.datetime) -> Files:
     """The files that no change of the machines affects."""
     ca = cluster.authorities[CLIENT_CERTS]
     root = issue(ca, ROOT, (), server=False, key=new_key(_ALGORITHM), days=DAYS, now=now)
-    files = _pair_files(CLIENT_CERTS, ROOT, root)
+    files = pair_files(CLIENT_CERTS, ROOT, root)
     for folder, pair in cluster.authorities.items():
-        files |= _pair_files(folder, CA, pair)
+        files |= pair_files(folder, CA, pair)
     return files | {
         ROOT_PASSWORD: cluster.root_password,
         SHARED_SETTINGS: cluster.shared_settings.encode(),
@@ -82,32 +82,32 @@ def administrator_files(cluster: Cluster, now: datetime.datetime) -> Files:
     }
 
 
-def machine_lists(cluster: Cluster, directory: Path) -> Files:
-    """The files that list the machines, each on a line that `sed` can find by its name.
+def machine_lists(name: str, machines: Sequence[Machine], directory: Path) -> Files:
+    """The files that list the machines, each on a line with its name.
 
     The profile has absolute paths, so that it also works through a link or as a copy.
     """
     certs = directory / CLIENT_CERTS
     paths = {"cacert": f"{CA}.pem", "cert": f"{ROOT}.pem", "key": f"{ROOT}-key.pem"}
     profile = [
-        f"{_quoted(cluster.name)}:",
-        *(f"  {flag}: {_quoted(certs / name)}" for flag, name in paths.items()),
+        f"{_quoted(name)}:",
+        *(f"  {flag}: {_quoted(certs / file)}" for flag, file in paths.items()),
         "  endpoints:",
-        *(f"    - {_quoted(one.url(CLIENT_PORT))}  # {one.name}" for one in cluster.machines),
+        *(f"    - {_quoted(one.url(CLIENT_PORT))}  # {one.name}" for one in machines),
     ]
     targets = [
         "- targets:",
-        *(f"    - {_quoted(one.address(METRICS_PORT))}  # {one.name}" for one in cluster.machines),
+        *(f"    - {_quoted(one.address(METRICS_PORT))}  # {one.name}" for one in machines),
     ]
-    members = [cluster.name, *map(str, cluster.machines)]  # as the arguments of `init`
+    members = [name, *map(str, machines)]  # as the arguments of `init`
     lists = {PROFILES: profile, TARGETS: targets, DESCRIPTION: members}
-    return {name: "".join(f"{one}\n" for one in lines).encode() for name, lines in lists.items()}
+    return {file: "".join(f"{one}\n" for one in lines).encode() for file, lines in lists.items()}
 
 
 def machine_files(
     cluster: Cluster, machine: Machine, start: Variables, now: datetime.datetime
 ) -> Files:
-    """A machine's folder, and the copies of its certificates next to the CAs, for renewals.
+    """`folder_files` for a new machine.
 
     Raises:
         CommandFailed: the shared settings have a mistake.
@@ -115,11 +115,25 @@ def machine_files(
     """
     text = settings.member_settings(machine, start, cluster.shared_settings)
     name, hosts = machine.name, machine.certified_hosts
+    pairs = {
+        certs: issue(ca, name, hosts, server=True, key=new_key(_ALGORITHM), days=DAYS, now=now)
+        for certs, ca in cluster.authorities.items()
+    }
+    return folder_files(cluster, machine, text, pairs)
+
+
+def folder_files(
+    cluster: Cluster, machine: Machine, text: str, pairs: Mapping[str, KeyPair]
+) -> Files:
+    """A machine's folder, and the copies of its certificates next to the CAs, for renewals.
+
+    `text` has its settings, and `pairs` its certificates by the folders of their CAs.
+    """
+    name = machine.name
     issued: Files = {}
     folder = {SETTINGS: text.encode(), ROOT_PASSWORD: cluster.root_password}
     for certs, ca in cluster.authorities.items():
-        pair = issue(ca, name, hosts, server=True, key=new_key(_ALGORITHM), days=DAYS, now=now)
-        issued |= _pair_files(certs, name, pair)
+        issued |= pair_files(certs, name, pairs[certs])
         folder[f"{certs}/{CA}.pem"] = ca.certificate
     for unit, contents in _units(machine, settings.parse_settings(text, SETTINGS)).items():
         folder[f"{UNITS}/{unit}"] = contents.encode()
@@ -159,8 +173,13 @@ def _units(machine: Machine, variables: Variables) -> dict[str, str]:
     return units
 
 
-def _pair_files(folder: str, name: str, pair: KeyPair) -> Files:
-    return {f"{folder}/{name}.pem": pair.certificate, f"{folder}/{name}-key.pem": pair.key}
+def pair_files(folder: str, name: str, pair: KeyPair) -> Files:
+    certificate, key = pair_paths(folder, name)
+    return {certificate: pair.certificate, key: pair.key}
+
+
+def pair_paths(folder: str, name: str) -> tuple[str, str]:
+    return f"{folder}/{name}.pem", f"{folder}/{name}-key.pem"
 
 
 def _quoted(value: object) -> str:

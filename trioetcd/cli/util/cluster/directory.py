@@ -1,7 +1,7 @@
-"""Creates a cluster's directory, and adds machines to it.
+"""Creates a cluster's directory, and changes its machines and their folders.
 
-Both first write all files into a temporary folder, and then rename them into place.  After an error
-or a signal, the directory is as it was.
+Each command first writes all files into a temporary folder, and then renames them into place.
+After an error or a signal, the directory is as it was.  Earlier files are set aside, not deleted.
 """
 
 import datetime
@@ -9,8 +9,8 @@ import os
 import secrets
 import shutil
 import tempfile
-from collections.abc import Iterator, Sequence
-from contextlib import ExitStack, contextmanager
+from collections.abc import Iterable, Iterator, Sequence
+from contextlib import ExitStack, contextmanager, suppress
 from dataclasses import replace
 from pathlib import Path
 
@@ -21,6 +21,7 @@ from trioetcd.cli.util.cluster import contents, settings
 from trioetcd.cli.util.cluster.contents import DESCRIPTION, MACHINES, SET_ASIDE, Cluster, Files
 from trioetcd.cli.util.cluster.machines import Machine, check_name, check_together, parse_machines
 from trioetcd.cli.util.cluster.settings import CLIENT_CERTS, PEER_CERTS, ROOT_PASSWORD
+from trioetcd.cli.util.cluster.update import NEW_AUTHORITIES, Update, plan_update
 from trioetcd.wire.support.durable_files import (
     PRIVATE,
     make_directory,
@@ -49,7 +50,8 @@ def create(directory: Path, machines: Sequence[Machine], shared_settings: str) -
         name, machines, contents.new_authorities(name, now), password, shared_settings
     )
     start = settings.founding(machines, f"{name}-{secrets.token_hex(TOKEN_BYTES)}")
-    files = contents.administrator_files(cluster, now) | contents.machine_lists(cluster, directory)
+    files = contents.administrator_files(cluster, now)
+    files |= contents.machine_lists(name, machines, directory)
     for machine in machines:
         files |= contents.machine_files(cluster, machine, start, now)
     inside = {f"{name}/{path}": data for path, data in files.items()}
@@ -64,11 +66,6 @@ def add(directory: Path, added: Sequence[Machine], *, replaces: bool) -> tuple[l
     Returns the machines that are replaced, and the folder with the earlier versions of all files.
     Raises CommandFailed, OSError.
     """
-    if not (directory / DESCRIPTION).exists():
-        raise CommandFailed(
-            f"there is no {DESCRIPTION} here: run this command in the directory that `trioetcd "
-            "util cluster init` has written"
-        )
     with _locked(directory):
         before, now = _read_cluster(directory), datetime.datetime.now(datetime.UTC)
         known = {one.name: one for one in before.machines}
@@ -83,9 +80,49 @@ def add(directory: Path, added: Sequence[Machine], *, replaces: bool) -> tuple[l
                 files |= contents.machine_files(cluster, machine, start, now)
             except UnusableCertificate as error:
                 raise CommandFailed(f"cannot issue certificates with the CAs: {error}") from error
-        aside = _free_name(directory / SET_ASIDE, f"{now:%Y-%m-%d-%H%M%S}")
-        _exchange(directory, files | contents.machine_lists(cluster, directory), aside)
+        files |= contents.machine_lists(cluster.name, cluster.machines, directory)
+        aside = _exchange(directory, files, [f"{MACHINES}/{one.name}" for one in added])
     return [known[one.name] for one in added if one.name in known], aside
+
+
+def update(directory: Path) -> Update:
+    """Bring all folders up to date.  Raises CommandFailed, OSError."""
+    with _locked(directory):
+        cluster = _read_cluster(directory)
+        folders = {one.name: directory / MACHINES / one.name for one in cluster.machines}
+        paths = {name: folder / contents.SETTINGS for name, folder in folders.items()}
+        texts = {name: text_of(path) for name, path in paths.items() if path.exists()}
+        certs = (directory / name for name in (*cluster.authorities, NEW_AUTHORITIES))
+        present = {
+            path.relative_to(directory).as_posix(): path.read_bytes()
+            for folder in (*certs, *folders.values())
+            for path in sorted(folder.rglob("*"))
+            if path.is_file()
+        }
+        planned = plan_update(cluster, present, texts, datetime.datetime.now(datetime.UTC))
+        if planned.changes:
+            _exchange(directory, planned.files, planned.obsolete)
+    return planned
+
+
+def remove(directory: Path, name: str) -> tuple[Machine, Path]:
+    """Take a machine out of the lists; return it, and the folder in which its files are set aside.
+
+    Raises CommandFailed, OSError.
+    """
+    with _locked(directory):
+        cluster, machines = _read_description(directory)
+        known = {one.name: one for one in machines}
+        if name not in known:
+            raise CommandFailed(
+                f"the cluster has no machine named {name!r}; its machines are {', '.join(known)}"
+            )
+        removed = known.pop(name)
+        if not known:
+            raise CommandFailed(f"{name} is the cluster's only machine: add another one first")
+        pairs = (*contents.pair_paths(CLIENT_CERTS, name), *contents.pair_paths(PEER_CERTS, name))
+        lists = contents.machine_lists(cluster, [*known.values()], directory)
+        return removed, _exchange(directory, lists, [f"{MACHINES}/{name}", *pairs])
 
 
 def text_of(path: Path) -> str:
@@ -96,16 +133,21 @@ def text_of(path: Path) -> str:
         raise CommandFailed(f"{path} is not text; save it as UTF-8") from None
 
 
-def _read_cluster(directory: Path) -> Cluster:
-    def authority(folder: Path) -> KeyPair:
-        return KeyPair((folder / "ca.pem").read_bytes(), (folder / "ca-key.pem").read_bytes())
-
+def _read_description(directory: Path) -> tuple[str, list[Machine]]:
     try:
         name, *words = text_of(directory / DESCRIPTION).split() or [""]
         check_name(name, "the cluster")
         machines = parse_machines(words)
     except CommandFailed as error:
         raise CommandFailed(f"{directory / DESCRIPTION}: {error.text}") from error
+    return name, machines
+
+
+def _read_cluster(directory: Path) -> Cluster:
+    def authority(folder: Path) -> KeyPair:
+        return KeyPair((folder / "ca.pem").read_bytes(), (folder / "ca-key.pem").read_bytes())
+
+    name, machines = _read_description(directory)
     shared = text_of(directory / contents.SHARED_SETTINGS)
     settings.parse_settings(shared, contents.SHARED_SETTINGS)
     authorities = {folder: authority(directory / folder) for folder in (CLIENT_CERTS, PEER_CERTS)}
@@ -140,16 +182,26 @@ def _check_no_client(directory: Path, name: str) -> None:
 @contextmanager
 def _locked(directory: Path) -> Iterator[None]:
     """Two commands at once would each leave the other's machines out of the lists."""
+    if not (directory / DESCRIPTION).exists():
+        raise CommandFailed(
+            f"there is no {DESCRIPTION} here: run this command in the directory that `trioetcd "
+            "util cluster init` has written"
+        )
     with ExitStack() as stack:
         try:
             descriptor = os_files.open_directory(directory)
-            stack.callback(os.close, descriptor)
+            stack.callback(_unlock, descriptor)
             os_files.lock_file(descriptor)
         except BlockingIOError:
-            raise CommandFailed("another `cluster add` is running in this directory") from None
+            raise CommandFailed("another `cluster` command is running in this directory") from None
         except PermissionError:  # Windows opens no directories
             pass
         yield
+
+
+def _unlock(descriptor: int) -> None:
+    with suppress(OSError):  # nothing was written through it, and the command's work is done
+        os.close(descriptor)
 
 
 def _free_name(parent: Path, name: str) -> Path:
@@ -160,17 +212,21 @@ def _free_name(parent: Path, name: str) -> Path:
     return path
 
 
-def _exchange(directory: Path, files: Files, aside: Path) -> None:
-    """Put files and machines' folders in place, in order, and set their predecessors aside."""
-    in_folder = f"{MACHINES}/"
-    # A machine's folder, machines/NAME, moves as a whole, and any other file by itself.
-    entries = ("/".join(one.split("/")[:2]) if one.startswith(in_folder) else one for one in files)
+def _exchange(directory: Path, files: Files, obsolete: Iterable[str]) -> Path:
+    """Set obsolete files and folders aside, and then put new files in place, in order.
+
+    Returns the folder that has them, and the predecessors of the new files.
+    """
+    now = datetime.datetime.now(datetime.UTC)
+    aside = _free_name(directory / SET_ASIDE, f"{now:%Y-%m-%d-%H%M%S}")
     with _staged(directory, files) as staged, ExitStack() as undo:
-        for entry in dict.fromkeys(entries):
+        for entry in (*obsolete, *files):
             if os.path.lexists(directory / entry):
                 _move(directory / entry, aside / entry, undo)
-            _move(staged / entry, directory / entry, undo)
+            if entry in files:
+                _move(staged / entry, directory / entry, undo)
         undo.pop_all()
+    return aside
 
 
 @contextmanager

@@ -1,19 +1,21 @@
 """A member's settings as variables of `serve`, in the format of systemd's EnvironmentFile=.
 
-A member's file has a part of its own, followed by the settings that all members share.  Pure.
+A member's file has a part of its own, around a copy of the settings that all members share.  Pure.
 """
 
 import posixpath
 import re
 import shlex
 from collections.abc import Mapping, Sequence
+from typing import NamedTuple
 
 from trioetcd.actors.backup.destination import BackupError
 from trioetcd.actors.backup.location import check_outside, parse_location
 from trioetcd.cli.errors import CommandFailed
 from trioetcd.cli.util.cluster.machines import CLIENT_PORT, METRICS_PORT, PEER_PORT, Machine
+from trioetcd.server.config.root_password import FILE_FLAG, find_root_password
 from trioetcd.server.config.server import load
-from trioetcd.server.config.sources import ConfigError
+from trioetcd.server.config.sources import ConfigError, Given
 from trioetcd.wire.net.network import Address
 
 CONFIGURATION = "/etc/etcd"
@@ -28,8 +30,18 @@ _COMPACTION = {"ETCD_AUTO_COMPACTION_RETENTION": "24h", "ETCD_AUTO_RECLAIM": "tr
 _NEVER_SHARED = re.compile(
     r"ETCD_(INITIAL_CLUSTER.*|FOUNDERS|JOIN|REPLACE|FORCE_NEW_CLUSTER|CONFIG_FILE|ROOT_PASSWORD)"
 )
+SHARED_TITLE = "# The settings that all members share."
+SHARED_BEGIN = "# A copy of shared.env begins here.  `cluster update` writes it again."
+SHARED_END = "# The copy of shared.env ends here.  Settings for only this machine go below."
 
 type Variables = Mapping[str, str]
+
+
+class OwnPart(NamedTuple):
+    """The text of a member's file before and after the shared settings."""
+
+    before: str
+    after: str = ""
 
 
 def founding(machines: Sequence[Machine], token: str) -> Variables:
@@ -48,20 +60,47 @@ def joining(machine: Machine, cluster: Sequence[Machine], *, replaces: bool) -> 
 def shared_settings(backup_to: str, further: str) -> str:
     """The settings of all members; `further` is the operator's text.  Raises CommandFailed."""
     chosen = {**_COMPACTION, BACKUP_TO: _destination(backup_to)} if backup_to else _COMPACTION
-    return f"# The settings that all members share.\n{_lines(chosen)}{further}"
+    return f"{SHARED_TITLE}\n{_lines(chosen)}{further}"
 
 
 def member_settings(machine: Machine, start: Variables, shared: str) -> str:
     """The whole file of a member.  Raises CommandFailed if the member would not accept it."""
-    own, common = {**_own(machine), **start}, parse_settings(shared, "the shared settings")
+    return combined_settings(own_part(machine, start), shared)
+
+
+def own_part(machine: Machine, start: Variables) -> OwnPart:
+    return OwnPart(f"# See `trioetcd manual setup`.\n{_lines({**_own(machine), **start})}")
+
+
+def combined_settings(own: OwnPart, shared: str) -> str:
+    """Like `member_settings`, with the member's own part as text."""
+    common = parse_settings(shared, "the shared settings")
     for name in common:
-        if name in own or _NEVER_SHARED.fullmatch(name):
+        if _is_never_shared(name):
             raise CommandFailed(f"{name} cannot be among the settings that all members share")
     if common.get(BACKUP_TO):
         _destination(common[BACKUP_TO])
-    _check({**own, **common})
     # The manual's procedures append lines to this file.
-    return f"# See `trioetcd manual setup`.\n{_lines(own)}\n{shared.rstrip()}\n"
+    text = f"{own.before}\n{SHARED_BEGIN}\n{shared.rstrip()}\n{SHARED_END}\n{own.after}"
+    _check(parse_settings(text, "a member's settings"))
+    return text
+
+
+def is_per_machine(name: str) -> bool:
+    """Whether a variable says who the member is, where its data are, or how it joins."""
+    return _is_never_shared(name) or bool(re.fullmatch("ETCD_(WAL_DIR|REPLICA|JOIN_.*)", name))
+
+
+def _is_never_shared(name: str) -> bool:
+    return name in _own(Machine("any", "localhost")) or bool(_NEVER_SHARED.fullmatch(name))
+
+
+def check_password(contents: bytes) -> None:
+    """Raise CommandFailed if a member would refuse this file of the root password."""
+    try:
+        find_root_password(Given({FILE_FLAG: ROOT_PASSWORD}), {}, lambda _: contents)
+    except ConfigError as error:
+        raise CommandFailed(f"a member would refuse the password: {error}") from error
 
 
 def parse_settings(text: str, source: str) -> dict[str, str]:

@@ -14,6 +14,7 @@ from trioetcd.cli.util.certificates import (
     CA,
     CA_DAYS,
     DAYS,
+    WARN_DAYS,
     CertificateSummary,
     KeyPair,
     UnusableCertificate,
@@ -30,7 +31,6 @@ from trioetcd.wire.support.durable_files import write_files
 from trioetcd.wire.tls.errors import TLSError
 from trioetcd.wire.tls.files import read_file
 
-WARN_DAYS = 30
 DIRECTORY = "certs"
 _DIR = {"dir": Flag(DIRECTORY, "The directory of the certificates", may_be_empty=False)}
 _DAYS = {"days": Flag(DAYS, "Days of validity, from now")}

@@ -1,4 +1,4 @@
-"""cluster init, add: a secured cluster under systemd, from one folder for each machine."""
+"""cluster init, add, update, remove: the directory with a folder for each machine of a cluster."""
 
 from collections.abc import Sequence
 from pathlib import Path
@@ -49,6 +49,41 @@ def add(invocation: Invocation) -> None:
     invocation.print(_next_steps(Path(), machines))
 
 
+def update(invocation: Invocation) -> None:
+    invocation.no_arguments(
+        "cluster update takes no arguments: it writes the folders of all machines"
+    )
+    with unwinding_on_signals():
+        done = directory.update(Path.cwd())
+    lines = [*(done.changes or ["unchanged"]), *(f"note: {text}" for text in done.notes)]
+    if done.changes:
+        lines.append(
+            "copy each folder to its machine, and run there as root, one machine at a time: "
+            "trioetcd util cluster install --restart NAME"
+        )
+    invocation.print("".join(f"{line}\n" for line in lines))
+
+
+def remove(invocation: Invocation) -> None:
+    name = invocation.only_argument("cluster remove requires the name of one machine")
+    with unwinding_on_signals():
+        machine, aside = directory.remove(Path.cwd(), name)
+    invocation.print(f"""\
+set the files of {name} aside in {aside.relative_to(Path.cwd())}
+updated {contents.PROFILES} and {contents.TARGETS}
+these steps remain:
+1. unless you have done so, take the member out of the running cluster:
+     trioetcd ctl member remove {name}
+2. once the member has exited, clear {machine.host}, as root:
+     systemctl disable --now trioetcd trioetcd-backup.timer
+     rm -rf {settings.DATA} {settings.CONFIGURATION} /etc/systemd/system/trioetcd*
+3. take {machine.host} out of your applications' endpoints and your copies of the two lists
+4. the machine's certificates and the root password still work; if someone else may have them, see
+     trioetcd manual security 'Change the root password'
+     trioetcd manual security 'Replace the CA'
+""")
+
+
 def _next_steps(home: Path, machines: Sequence[Machine]) -> str:
     return "".join(
         f"copy {home / contents.MACHINES / one.name} to {one.host}, and run there as root: "
@@ -80,6 +115,18 @@ COMMANDS = [
         add,
         "<name>=<address> ...",
         flags={"replace": Flag(False, "The machine takes the place of the member of this name")},
+    ),
+    Command(
+        ("cluster", "update"),
+        "Writes all folders again from the shared settings, and renews certificates that are due",
+        update,
+        "",
+    ),
+    Command(
+        ("cluster", "remove"),
+        "Takes a machine out of a cluster's directory, and names the remaining steps",
+        remove,
+        "<name>",
     ),
     install.COMMAND,
 ]
