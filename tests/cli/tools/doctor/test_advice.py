@@ -94,11 +94,12 @@ async def test_certificates_and_users_are_named_again_and_secrets_are_not(tmp_pa
     folder = tmp_path / "my certs"
     folder.mkdir()
     now = datetime.datetime.now(datetime.UTC)
-    ca = authority("ca", "ecdsa", 100, now)
+    long_ago = now - datetime.timedelta(days=95)
+    ca = authority("ca", "ecdsa", 1000, long_ago)
     pairs = {
         "ca": ca,
         "m": issue(ca, "m", ["127.0.0.1"], server=True, key=new_key("ecdsa"), days=90, now=now),
-        "a b": issue(ca, "root", [], server=False, key=new_key("ecdsa"), days=5, now=now),
+        "a b": issue(ca, "root", [], server=False, key=new_key("ecdsa"), days=100, now=long_ago),
     }
     for name, pair in pairs.items():
         (folder / f"{name}.pem").write_bytes(pair.certificate)

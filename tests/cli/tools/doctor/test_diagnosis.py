@@ -250,11 +250,11 @@ def test_a_failed_member_list_is_reported():
 
 @pytest.mark.slow
 async def test_certificates_are_read_off_the_wire_and_from_files(tmp_path):
-    now = datetime.datetime.now(datetime.UTC)
-    ca = authority("ca", "ecdsa", 100, now)
+    then = datetime.datetime.now(datetime.UTC) - 100 * DAY
+    ca = authority("ca", "ecdsa", 1000, then)
     hosts = ["127.0.0.1"]
-    server = issue(ca, "m", hosts, server=True, key=new_key("ecdsa"), days=5, now=now)
-    client = issue(ca, "root", [], server=False, key=new_key("ecdsa"), days=3, now=now)
+    server = issue(ca, "m", hosts, server=True, key=new_key("ecdsa"), days=105, now=then)
+    client = issue(ca, "root", [], server=False, key=new_key("ecdsa"), days=103, now=then)
     for name, pair in (("ca", ca), ("m", server), ("root", client)):
         (tmp_path / f"{name}.pem").write_bytes(pair.certificate)
         (tmp_path / f"{name}-key.pem").write_bytes(pair.key)
