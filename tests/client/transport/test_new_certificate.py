@@ -9,9 +9,11 @@ import trio
 from tests.cli.tools.secure_member import open_site, write
 from tests.wire.certificates import forge
 from trioetcd.client import Retry
+from trioetcd.client.watch import Watching
 from trioetcd.wire.grpc.client.channel import CERTIFICATE_SECONDS, RENEWAL_RETRY_SECONDS
 from trioetcd.wire.support.tasks import background_tasks
 
+pytestmark = pytest.mark.slow
 SOON = 3 * CERTIFICATE_SECONDS
 LOGIN = {"user": "app", "password": "secret"}
 
@@ -106,6 +108,27 @@ async def test_an_idle_watch_whose_history_is_compacted_moves_later(
         await trio.sleep(SOON if has_event else 700)  # until the periodic report of progress
         assert await serials(site) == [renewed.serial]
         assert seen == ["value"] * has_event
+
+
+async def test_a_compaction_during_the_move_leaves_the_old_stream(
+    autojump_clock, site, monkeypatch
+):
+    require_history = Watching._require_history
+
+    async def then_compact(watch: Watching) -> None:
+        await require_history(watch)
+        await site.ctl("compaction 4")
+
+    monkeypatch.setattr(Watching, "_require_history", then_compact)
+    async with site.client("app") as client, watching(client, "key") as seen:
+        for _ in range(3):
+            await client.put("other", "value")
+        renewed = site.issue("app", site.old)
+        await trio.sleep(SOON)
+        assert await serials(site) == [site.first.serial, renewed.serial]
+        await client.put("key", "value")
+        await trio.sleep(1)
+        assert seen == ["value"]
 
 
 async def test_a_watch_that_is_not_read_misses_nothing_despite_a_compaction(autojump_clock, site):
