@@ -504,6 +504,17 @@ def send_eof_now(stream: trio.abc.Stream) -> bool:
     return True
 
 
+def close_unused(stream: trio.abc.Stream) -> bool:
+    """Close an open socket on which no task waits.  False for other streams: use `aclose`.
+
+    Trio's `close` looks for such tasks with a system call that fails, and with its exception.
+    """
+    if not isinstance(stream, trio.SocketStream) or stream.socket.fileno() < 0:
+        return False
+    socket.close(stream.socket.detach())
+    return True
+
+
 def acknowledged_by(stream: trio.abc.Stream) -> Callable[[], int] | None:
     """Return a function that counts the bytes that the peer's system has acknowledged.
 

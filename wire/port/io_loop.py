@@ -136,9 +136,16 @@ class IOLoop:
             trio.BrokenResourceError: the connection is broken.
             Exception: `receiver` has raised it.
         """
-        subscription = Subscription(source, receiver, self._now)
+        return await self.follow(self.subscribe(source, receiver), initial)
+
+    def subscribe(self, source: Input, receiver: InputReceiver) -> Subscription:
+        """The first half of `feed`, for a receiver that stops or hands over its subscription."""
+        return Subscription(source, receiver, self._now)
+
+    async def follow(self, subscription: Subscription, initial: bytes = b"") -> bool:
+        """The second half of `feed`."""
         try:
-            if (data := initial or source.ahead()) is not None:
+            if (data := initial or subscription.source.ahead()) is not None:
                 subscription.read(data)
                 subscription.finish()
             if subscription.is_active:
@@ -249,7 +256,7 @@ class Subscription:
     also `respond` and `end_batch` (`_owes_end`).  A stage that is not due does nothing, so the loop
     may call it more than once.
 
-    The subscription stops at the end of the stream, at an error, or when the receiver asks for it.
+    The subscription stops at the end of the stream, at an error, or when its receiver asks for it.
     That wakes the task in `feed`, which runs the stages that are still due, and raises `error`.
     """
 
@@ -302,15 +309,15 @@ class Subscription:
                 goes_on = self._receiver.receive(data)
                 self.is_unserved = True
                 if not goes_on:
-                    self._stop()
+                    self.stop()
                     return self
                 data = self._ahead()
         except Exception as error:
-            self._stop(error)
+            self.stop(error)
         else:
             if data is not None:  # it is b""
                 self.is_at_end = True
-                self._stop()
+                self.stop()
             elif size > SHORT_READ_BYTES // 2:  # a long chunk does not wait for other connections
                 self.serve()
                 self.respond()
@@ -330,14 +337,14 @@ class Subscription:
             try:
                 self._receiver.serve()
             except Exception as error:
-                self._stop(error)
+                self.stop(error)
 
     def respond(self) -> None:
         if self._owes_end and self.error is None:
             try:
                 self._receiver.respond()
             except Exception as error:
-                self._stop(error)
+                self.stop(error)
 
     def end_batch(self) -> None:
         if self._owes_end:
@@ -345,7 +352,7 @@ class Subscription:
             try:
                 self._receiver.end_batch()
             except Exception as error:
-                self._stop(error)
+                self.stop(error)
 
     def finish(self) -> None:
         """Go through the remaining stages outside a batch."""
@@ -353,7 +360,11 @@ class Subscription:
         self.respond()
         self.end_batch()
 
-    def _stop(self, error: Exception | None = None) -> None:
+    def hand_over(self, receiver: InputReceiver) -> None:
+        """Called in `receive`: this chunk's later stages and all further input go to `receiver`."""
+        self._receiver = receiver
+
+    def stop(self, error: Exception | None = None) -> None:
         self.is_active = False
         self.error = self.error or error
         self.wake()

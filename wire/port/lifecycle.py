@@ -18,6 +18,7 @@ from trioetcd.wire.support.tasks import outer_nursery
 # In one pass of the event loop; each takes a fraction of a millisecond.  They suffice to open and
 # to close all that a port accepts in a pass, so that short connections do not pile up.
 TURNS = 16
+FEW_TURNS = TURNS // 2  # with more left, no task is woken to grant new ones
 
 
 class ConnectionLifecycle:
@@ -31,9 +32,9 @@ class ConnectionLifecycle:
         self.io = IOLoop(poller)
         self.timers = Timers()
         self._callbacks: dict[Callable[[], object], None] = {}
-        self._left: float = TURNS  # turns left in this pass
+        self._left: float = TURNS  # turns that can be taken without a wait
         self._waiting = trio.lowlevel.ParkingLot()
-        self._turn_taken = trio.lowlevel.ParkingLot()  # where `_grant_turns` waits
+        self._few_left = trio.lowlevel.ParkingLot()  # where `_grant_turns` waits
 
     @asynccontextmanager
     async def running(self) -> AsyncIterator[None]:
@@ -49,7 +50,7 @@ class ConnectionLifecycle:
         self.draining.set()
         self._left = math.inf
         self._waiting.unpark_all()
-        self._turn_taken.unpark_all()
+        self._few_left.unpark_all()
         for callback in list(self._callbacks):
             callback()
 
@@ -66,18 +67,23 @@ class ConnectionLifecycle:
 
     async def turn(self) -> None:
         """Wait for a turn before an expensive step; usually there is no wait."""
-        if self._left == TURNS:
-            self._turn_taken.unpark()
-        if self._left:
-            self._left -= 1
-        else:
+        if not self.take_turn():
             await self._waiting.park()
 
+    def take_turn(self) -> bool:
+        """Take a turn if that needs no wait."""
+        if not self._left:
+            return False
+        self._left -= 1
+        if self._left == FEW_TURNS:
+            self._few_left.unpark()
+        return True
+
     async def _grant_turns(self) -> None:
-        """Grant TURNS turns in each pass of the event loop, until draining begins."""
+        """Grant up to TURNS turns in each pass of the event loop, until draining begins."""
         while not self.is_draining:
-            if self._left == TURNS:
-                await self._turn_taken.park()
+            if self._left > FEW_TURNS:
+                await self._few_left.park()
             else:
                 await trio.lowlevel.checkpoint()
             if not self.is_draining:

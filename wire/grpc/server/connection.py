@@ -24,14 +24,14 @@ import trio
 from trioetcd.wire.back_pressure.backlog import REPORT_SECONDS, Backlog
 from trioetcd.wire.errors import EtcdError
 from trioetcd.wire.grpc.server.handlers import UnaryTasks
-from trioetcd.wire.grpc.server.idle_connection import FirstCall, IdleConnection, PrefaceCache
+from trioetcd.wire.grpc.server.idle_connection import Handshake, IdleConnection, PrefaceCache
 from trioetcd.wire.grpc.server.plain_http import HTTPCall
 from trioetcd.wire.grpc.server.server_protocol import ServerProtocol
 from trioetcd.wire.grpc.server.service import BatchHandler, Registry
 from trioetcd.wire.http import BodyRefusal, HTTPHandler, evict, not_found, plain_refusal
 from trioetcd.wire.http2.frames import ConnectionFault
 from trioetcd.wire.http2.limits import KeepAlive, Limits, PingMonitor
-from trioetcd.wire.net.network import Peer, send_eof_now
+from trioetcd.wire.net.network import Peer, close_unused, send_eof_now
 from trioetcd.wire.net.streams import LINGER_BYTES, LINGER_SECONDS, Sender, has_input, sender_of
 from trioetcd.wire.port.io_loop import Input, OneStageReceiver
 from trioetcd.wire.port.lifecycle import ConnectionLifecycle, close
@@ -73,34 +73,54 @@ async def serve_connection(
     policy = keep_alive or KeepAlive()
     source = lifecycle.io.attach(stream)
     prefaces = prefaces or PrefaceCache(limits)
-    connection = None
+    peer = peer or Peer()
+    connection: Connection | None = None
+
+    def begin(handshake: Handshake) -> Connection:
+        nonlocal connection
+        connection = Connection(
+            stream,
+            nursery,
+            lifecycle,
+            registry,
+            log,
+            peer,
+            limits,
+            PingMonitor(policy, handshake.received_at),
+            http_handler,
+            refuse_body,
+            handshake.template,
+        )
+        connection.start(handshake.unsent)
+        return connection
+
     try:
-        idle = IdleConnection(stream, source, prefaces, lifecycle, policy.interval)
-        first = await idle.run(initial or source.ahead(), OPENING_SECONDS)
-        await lifecycle.turn()
-        if first is None:
-            return
         async with trio.open_nursery() as nursery:
-            connection = Connection(
-                stream,
-                nursery,
-                lifecycle,
-                registry,
-                log,
-                peer or Peer(),
-                limits,
-                PingMonitor(policy, first.received_at),
-                http_handler,
-                refuse_body,
-                first.template,
+            cancel = nursery.cancel_scope.cancel
+            idle = IdleConnection(
+                stream, source, prefaces, lifecycle, policy.interval, begin, cancel
             )
-            await connection.run(source, first)
-    except trio.BrokenResourceError, trio.ClosedResourceError:
-        pass  # the client has disconnected
+            try:
+                peer.ending.has_fin = await idle.run(initial or source.ahead(), OPENING_SECONDS)
+            except trio.BrokenResourceError as error:
+                peer.ending.has_fin = isinstance(error.__cause__, TransportClosed)
+            except trio.ClosedResourceError:
+                pass
+            except ConnectionFault as fault:
+                assert connection is not None
+                await connection.fail(fault, source)
+            finally:
+                if connection is not None:
+                    connection.end_input()
+            if connection is not None:
+                await connection.close_streams()
+        if connection is None:
+            await lifecycle.turn()
     finally:
         if connection is not None:
             connection.release()
-        await close(stream)
+        if not close_unused(stream):
+            await close(stream)
 
 
 class Connection:
@@ -163,17 +183,20 @@ class Connection:
         self._opens_by = self._refilled_at + OPENING_SECONDS  # for the client's SETTINGS
         self._closes_at = math.inf  # when to stop waiting for the client to close its half
 
-    async def run(self, source: Input, first: FirstCall) -> None:
-        """Serve the connection; cancel the nursery when it has closed."""
-        self._streams.put(first.unsent)
+    def start(self, unsent: bytes) -> None:
+        """Prepare for input.  `unsent` is the first output."""
+        self._streams.put(unsent)
         self._streams.is_flush_due = False
         self._lifecycle.call_on_drain(self._wake_now)
         self._wake_by(self._now() if self._lifecycle.is_draining else self._next_deadline())
-        try:
-            await self._read(source, first.more)
-        finally:  # from here on the nursery may close at any time, so `flush` must start no task
-            self._is_closed = True
-            self._lifecycle.timers.cancel(self._timer)
+
+    def end_input(self) -> None:
+        """From here on the nursery may close at any time, so `flush` must start no task."""
+        self._is_closed = True
+        self._lifecycle.timers.cancel(self._timer)
+
+    async def close_streams(self) -> None:
+        """Cancel the open calls, a few in each pass of the event loop, and then the nursery."""
         await self._lifecycle.turn()
         while len(self._streams.by_id) > CLOSED_STREAMS:
             for stream in list(islice(self._streams.by_id.values(), CLOSED_STREAMS)):
@@ -193,21 +216,15 @@ class Connection:
 
     # -- Input
 
-    async def _read(self, source: Input, initial: bytes) -> None:
-        """Read until the peer disconnects, or has violated the protocol and been sent GOAWAY."""
-        io = self._lifecycle.io
+    async def fail(self, fault: ConnectionFault, source: Input) -> None:
+        """Send GOAWAY to a peer that has violated the protocol, and wait until it has read that."""
+        self._log.debug("connection fault", peer=self._peer.address, reason=fault.why)
+        self._protocol.send_goaway(fault.code, fault.why)
+        self._has_failed = True
+        self._close_within(FLUSH_SECONDS)
+        self.flush()
         with suppress(trio.BrokenResourceError, trio.ClosedResourceError):
-            try:
-                self._peer.ending.has_fin = not await io.feed(source, self, initial)
-            except trio.BrokenResourceError as error:
-                self._peer.ending.has_fin = isinstance(error.__cause__, TransportClosed)
-            except ConnectionFault as fault:
-                self._log.debug("connection fault", peer=self._peer.address, reason=fault.why)
-                self._protocol.send_goaway(fault.code, fault.why)
-                self._has_failed = True
-                self._close_within(FLUSH_SECONDS)
-                self.flush()
-                await io.feed(source, _Discard())
+            await self._lifecycle.io.feed(source, _Discard())
 
     def receive(self, data: bytes) -> bool:
         """Handle one chunk; see `InputReceiver.receive`."""

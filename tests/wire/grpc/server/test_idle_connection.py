@@ -14,7 +14,7 @@ from tests.wire.hostile.peer import ECHO, STREAM, TASK, EchoServer, RawPeer, cal
 from tests.wire.ports import EchoPort
 from tests.wire.single_connection import new_lifecycle, serve_alone
 from trioetcd.wire.errors import Status
-from trioetcd.wire.grpc.server.connection import Connection, serve_connection
+from trioetcd.wire.grpc.server.connection import OPENING_SECONDS, Connection, serve_connection
 from trioetcd.wire.grpc.server.idle_connection import PrefaceCache
 from trioetcd.wire.http import HTTPRequest, HTTPResponse
 from trioetcd.wire.http1.server import serve_http1
@@ -171,6 +171,71 @@ async def test_connections_that_close_together_close_a_few_at_a_time(said: bytes
         assert 0 < passes.steepest <= 2 * TURNS
 
 
+class Beginnings(trio.abc.Instrument):
+    """Counts the most `Connection`s that begin in one pass, and the steps of their own tasks."""
+
+    def __init__(self, monkeypatch: pytest.MonkeyPatch) -> None:
+        self.total = self.most = self.own_steps = self._now = 0
+        start = Connection.start
+
+        def counted(connection: Connection, unsent: bytes) -> None:
+            self.total += 1
+            self._now += 1
+            self.most = max(self.most, self._now)
+            start(connection, unsent)
+
+        monkeypatch.setattr(Connection, "start", counted)
+        trio.lowlevel.add_instrument(self)
+
+    def before_io_wait(self, timeout: float) -> None:
+        self._now = 0
+
+    def before_task_step(self, task: trio.lowlevel.Task) -> None:
+        self.own_steps += task.name.endswith("Port._serve")
+
+
+async def first_calls(count: int, said: bytes, monkeypatch: pytest.MonkeyPatch):
+    """Let idle clients say this together; return the `Beginnings`, and what each has received."""
+    async with served(http2_alone(EchoServer())) as (port, address):
+        with clients(address, count, HELLO) as connected:
+            await until_connected(port, count)
+            beginnings = Beginnings(monkeypatch)
+            for client in connected:
+                assert client.recv(4096)
+                client.sendall(said)
+            with trio.fail_after(30):
+                while beginnings.total != count:
+                    await trio.lowlevel.checkpoint()
+            await trio.testing.wait_all_tasks_blocked()
+            trio.lowlevel.remove_instrument(beginnings)
+            return beginnings, [client.recv(4096) for client in connected]
+
+
+@pytest.mark.skipif(sys.platform != "linux", reason="needs epoll")
+async def test_a_first_call_does_not_wake_the_task_of_its_connection(
+    monkeypatch: pytest.MonkeyPatch,
+):
+    beginnings, [response] = await first_calls(1, call(1, b"first"), monkeypatch)
+    assert b"first" in response
+    assert beginnings.own_steps == 0
+
+
+async def test_first_calls_that_come_together_begin_a_few_at_a_time(
+    monkeypatch: pytest.MonkeyPatch,
+):
+    beginnings, responses = await first_calls(MANY, call(1, b"first"), monkeypatch)
+    assert all(b"first" in response for response in responses)
+    assert beginnings.most <= 2 * TURNS
+    assert beginnings.own_steps
+
+
+async def test_a_fault_in_the_first_input_gets_goaway_with_or_without_a_turn(
+    monkeypatch: pytest.MonkeyPatch,
+):
+    _, responses = await first_calls(MANY, raw(Type.PING, 0, 1, bytes(8)), monkeypatch)
+    assert {response[3] for response in responses} == {Type.GOAWAY}
+
+
 @pytest.mark.slow
 async def test_http_1_requests_that_come_together_are_answered_a_few_at_a_time():
     """Those that begin a connection, and those on connections that were kept."""
@@ -321,6 +386,33 @@ async def test_a_silent_client_is_pinged(
         while await ours.receive_some():
             pass
         assert trio.current_time() - began == pytest.approx(35.0)
+
+
+@pytest.mark.parametrize("said", [b"", PREFACE, HELLO[:-1]])
+async def test_a_client_without_settings_is_closed(said: bytes, autojump_clock: object):
+    ours, theirs = trio.testing.memory_stream_pair()
+    began = trio.current_time()
+    async with trio.open_nursery() as nursery:
+        nursery.start_soon(lambda: serve_alone(theirs, EchoServer().registry, log=NullLog()))
+        await ours.send_all(said)
+        while await ours.receive_some():
+            pass
+        assert trio.current_time() - began == pytest.approx(OPENING_SECONDS)
+
+
+@pytest.mark.parametrize("drains", [False, True])
+async def test_a_client_that_does_not_read_our_settings_is_closed(
+    drains: bool, autojump_clock: object
+):
+    _, theirs = trio.testing.lockstep_stream_pair()
+    lifecycle, began = new_lifecycle(), trio.current_time()
+    async with trio.open_nursery() as nursery:
+        options = {"lifecycle": lifecycle, "log": NullLog(), "initial": HELLO}
+        nursery.start_soon(lambda: serve_alone(theirs, EchoServer().registry, **options))
+        await trio.sleep(1)
+        if drains:
+            lifecycle.drain()
+    assert trio.current_time() - began == pytest.approx(1 if drains else OPENING_SECONDS)
 
 
 # -- Turns
