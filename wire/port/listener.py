@@ -315,42 +315,37 @@ BATCH = 8  # connections accepted in one pass of the event loop: a few milliseco
 
 
 class Acceptor:
-    """A listener that, after one connection, accepts more from its queue without a checkpoint."""
+    """A listener that accepts several connections from its queue without a checkpoint."""
 
     def __init__(self, listener: trio.abc.Listener[trio.abc.Stream]) -> None:
         self._listener = listener
-        self._queue: socket.socket | None = None
+        self._queue: socket.socket | None = None  # a duplicate of the listener's socket
+        self._listening: trio.socket.SocketType  # that socket, if there is a `_queue`
         self._left = 0  # connections that may still be added to this batch
 
     def open(self) -> None:
         """Prepare for `accept`; after this, `aclose` has to be called."""
         listening = getattr(self._listener, "socket", None)  # simulated listeners have none
         if isinstance(listening, trio.socket.SocketType) and os_sockets.SOCKETS_ARE_FILES:
+            self._listening = listening
             self._queue = socket.socket(fileno=os_sockets.real_os.dup(listening.fileno()))
             self._queue.setblocking(False)
 
     async def accept(self) -> trio.abc.Stream:
         """Return the next connection; other tasks run after each batch.  Raises OSError."""
-        stream = self._accept_now() if self._left else None
-        if stream is not None:
+        while self._queue is not None:
+            if not self._left:
+                await trio.lowlevel.wait_readable(self._listening)
+                self._left = BATCH
             self._left -= 1
-            return stream
-        stream = await self._listener.accept()
-        self._left = BATCH - 1
-        return stream
-
-    def _accept_now(self) -> trio.abc.Stream | None:
-        """Return a connection that waits in the queue, else None.
-
-        Errors of the listener are left to its own `accept`, which raises them.
-        """
-        if self._queue is None:
-            return None
-        try:
-            connected, _ = self._queue.accept()
-            return trio.SocketStream(trio.socket.from_stdlib_socket(connected))
-        except OSError:
-            return None
+            try:
+                connected, _ = self._queue.accept()
+                return trio.SocketStream(trio.socket.from_stdlib_socket(connected))
+            except BlockingIOError:
+                self._left = 0
+            except OSError:  # the listener's own `accept` knows which errors to raise
+                break
+        return await self._listener.accept()
 
     async def aclose(self) -> None:
         if self._queue is not None:
