@@ -151,18 +151,17 @@ class KeyIndex:
     def restore(self, rows: Iterable[tuple[bytes, Record]], compacted: int) -> None:
         """Add rows in the order of their revisions, to a store with this compact revision."""
         newest, past, sizes = self._newest, self._past, self.sizes
-        main = self.last
+        main, size = self.last, sizes.get(self.last)
         for key, record in rows:
-            # Count each revision's rows from sub-revision 0 on, up to the first that is missing.
-            sub = sub_of(record[1])
             if record[0] != main:
+                if size != 1:
+                    sizes.set(main, size)
                 if record[0] != main + 1:  # a whole revision is missing
                     sizes.begin_at(record[0])
-                main = record[0]
-                if sub:
-                    sizes.set(main, 0)
-            elif sub == sizes.get(main):
-                sizes.set(main, sub + 1)
+                main, size = record[0], 0
+            # Count each revision's rows from sub-revision 0 on, up to the first that is missing.
+            if record[1] >> CRC_BITS == size:
+                size += 1
             # Then do what `put` and `delete` do, except for the sets that `sort_keys` fills.
             old = newest.setdefault(key, record)
             was_alive = False
@@ -182,6 +181,7 @@ class KeyIndex:
             if main > compacted and was_alive != (record[3] != 0):
                 (self._deleted if was_alive else self._created).add(key, main)
         self.last = main
+        sizes.set(main, size)
         sizes.drop_before(min(compacted, main))
 
     def sort_keys(self, *, ends_at_once: bool) -> Slices[None]:

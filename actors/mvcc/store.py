@@ -50,9 +50,9 @@ from trioetcd.actors.mvcc.rows import (
     CRC_MASK,
     FIRST_REVISION,
     NEVER_COMPACTED,
+    TOMBSTONE_BYTES,
     encode_put,
     encode_tombstone,
-    is_tombstone,
     pack_row_key,
     parse_row,
     parse_row_key,
@@ -589,8 +589,9 @@ def _parse_rows(
     for row, keyvalue in rows:
         main, _, sub = parse_row_key(row)
         parsed = parse(keyvalue)
-        key, seal = parsed.key, seal_of(sub, keyvalue)
-        if is_tombstone(row):
+        # Like `seal_of` and `is_tombstone`, without a call for each row.
+        key, seal = parsed.key, sub << CRC_BITS | crc32c(keyvalue)
+        if len(row) == TOMBSTONE_BYTES:
             leased.pop(key, None)
             yield key, (main, seal, 0, 0)
             continue
