@@ -25,7 +25,7 @@ from trioetcd.wire.http2.frames import (
 )
 from trioetcd.wire.http2.h2_adapter import H2Client
 from trioetcd.wire.http2.headers import HeaderDecoder, Headers, Request, RequestEncoder
-from trioetcd.wire.http2.limits import Budget
+from trioetcd.wire.http2.limits import BANDWIDTH_PAYLOAD, BandwidthPings, Budget
 from trioetcd.wire.http2.send_queue import Piece, SendQueue
 
 STREAM_WINDOW = 1 << 20  # bytes of a response that the caller may leave unread
@@ -70,6 +70,7 @@ class ClientConnection[H]:
         self.data_bytes = 0
         self.pongs = 0
         self.window_updates = 0  # of streams, and those of the connection from TRANSFER_BYTES on
+        self.bandwidth_pings = BandwidthPings()
         self._next_id = 1
         self._last_sent_id = 0  # the last stream of which the server may have seen a part
         self._buffer = b""  # an incomplete frame
@@ -185,6 +186,16 @@ class ClientConnection[H]:
         self._h2.ping(payload)
         self._put_h2()
 
+    @property
+    def is_blocked(self) -> bool:
+        """Whether a request waits for the server's windows."""
+        return self._queue.size > 0
+
+    def acknowledge_bandwidth_pings(self, now: float, *, was_blocked: bool) -> None:
+        """Send the acknowledgements that are due.  `was_blocked`: `is_blocked` before the input."""
+        if acks := self.bandwidth_pings.take_acks(now, is_output_waiting=was_blocked):
+            self._put(acks)
+
     # -- Input
 
     def receive(self, data: bytes) -> None:
@@ -259,6 +270,7 @@ class ClientConnection[H]:
     def _handle_control(self, event: events.Event) -> None:
         match event:
             case events.PingReceived():
+                self.bandwidth_pings.unanswered += event.ping_data == BANDWIDTH_PAYLOAD
                 self._controls.spend()
             case events.PingAckReceived():
                 self.pongs += 1

@@ -27,6 +27,7 @@ from trioetcd.wire.http2.frames import (
     frame_at,
 )
 from trioetcd.wire.http2.headers import Headers
+from trioetcd.wire.http2.limits import BANDWIDTH_PAYLOAD
 
 LAZY_BYTES = CONNECTION_WINDOW // 16  # that may come in before h2's window is charged with them
 
@@ -166,9 +167,12 @@ class FastClientConnection[H](ClientConnection[H]):
         return at
 
     def _read_control(self, first: int, payload: bytes) -> bool:
-        """Handle the connection's PING or WINDOW_UPDATE; Go's servers send both with most calls."""
+        """Handle the connection's PING or WINDOW_UPDATE."""
         if first == _PING:
-            self._put(_pack_header(_PING, _ACK, 0) + payload)
+            if payload == BANDWIDTH_PAYLOAD:
+                self.bandwidth_pings.unanswered += 1
+            else:
+                self._put(_pack_header(_PING, _ACK, 0) + payload)
             self._controls.spend()
             return True
         if first == _WINDOW_UPDATE and self._h2.take_window(0, count := int.from_bytes(payload)):

@@ -239,6 +239,10 @@ class H2Endpoint(H2Connection):
         frame.depends_on = 0  # priorities are ignored, also one that names its own stream, §5.3.2
         return super()._receive_priority_frame(frame)
 
+    def _receive_ping_frame(self, frame: Any) -> _Result:
+        acks, events = super()._receive_ping_frame(frame)
+        return [] if frame.opaque_data == BANDWIDTH_PAYLOAD else acks, events  # `BandwidthPings`
+
     def _receive_goaway_frame(self, frame: Any) -> _Result:
         event = ConnectionTerminated()
         event.last_stream_id = frame.last_stream_id & STREAM_MASK
@@ -311,10 +315,6 @@ class H2Server(H2Endpoint):
         if frame.settings:
             self.remote_settings = _unshared(self.remote_settings)
         return super()._receive_settings_frame(frame)
-
-    def _receive_ping_frame(self, frame: Any) -> _Result:
-        acks, events = super()._receive_ping_frame(frame)
-        return [] if frame.opaque_data == BANDWIDTH_PAYLOAD else acks, events  # `BandwidthPings`
 
 
 class H2Client(H2Endpoint):

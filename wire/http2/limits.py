@@ -1,4 +1,4 @@
-"""Limits of one server connection, and their enforcement: flood budgets and ping policies.
+"""Limits of one connection, and their enforcement: flood budgets and ping policies.
 
 Pure: callers pass the time.
 """
@@ -183,11 +183,12 @@ class PingMonitor:
 
 # -- Bandwidth pings
 #
-# grpc-go sends such a ping whenever data arrives and its last ping is acknowledged; from the data
-# that arrives until the ACK it decides whether to widen its windows.  With immediate ACKs a ping
-# would follow nearly every response and watch event, and wake server and client once more.  So at
-# most one is acknowledged in PAUSE_SECONDS, unless output waits for the client's windows: only then
-# does the measurement matter.  Other pings have other payloads and are never delayed.
+# grpc-go, as a client and as a server, sends such a ping whenever data arrives and its last ping is
+# acknowledged; from the data that arrives until the ACK it decides whether to widen its windows.
+# With immediate ACKs a ping would follow nearly every request, response and watch event, and wake
+# both sides once more.  So at most one is acknowledged in PAUSE_SECONDS, unless output waits for
+# the peer's windows: only then does the measurement matter.  A connection begins with such a pause,
+# so a short one needs no ACK.  Other pings have other payloads and are never delayed.
 # Source: grpc-go internal/transport/bdp_estimator.go; RFC 9113 §6.7.
 
 
@@ -204,16 +205,20 @@ class BandwidthPings:
         self.unanswered = 0
         self.next_answer = -math.inf  # the end of the pause
 
+    def begin_pause(self, now: float) -> None:
+        self.next_answer = now + PAUSE_SECONDS
+
     @property
     def deadline(self) -> float:
-        """When `take_acks` has to be called at the latest; usually input arrives earlier."""
+        """When a server calls `take_acks` at the latest; a client waits for its next input."""
         return self.next_answer + IDLE_SECONDS if self.unanswered else math.inf
 
     def take_acks(self, now: float, *, is_output_waiting: bool) -> bytes:
         """Return the frames to send now, if any."""
         count = self.unanswered
-        # A client that sends a second one before the answer is not grpc-go.
+        # A peer that sends a second one before the answer is not grpc-go.
         if not count or (count == 1 and now < self.next_answer and not is_output_waiting):
             return b""
-        self.unanswered, self.next_answer = 0, now + PAUSE_SECONDS
+        self.unanswered = 0
+        self.begin_pause(now)
         return BANDWIDTH_ACK * count

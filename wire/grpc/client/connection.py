@@ -63,6 +63,7 @@ class ChannelConnection:
         """`receive_bytes`: size of the largest message that is accepted."""
         kind = FastClientConnection if fast_path else ClientConnection
         self.protocol: ClientConnection[ResponseHeaders] = kind(ResponseHeaders, headers.of)
+        self.protocol.bandwidth_pings.begin_pause(trio.current_time())
         self.settled = trio.Event()  # set when the server's SETTINGS have arrived, or it has closed
         self.ended = ""  # the reason, once the connection has closed
         self.breakdown = UNEXPLAINED  # the same, for code
@@ -292,6 +293,7 @@ class ChannelConnection:
                     break
                 open_calls, pongs = len(protocol.streams), protocol.pongs
                 data_bytes, window_updates = protocol.data_bytes, protocol.window_updates
+                was_blocked = protocol.is_blocked
                 protocol.receive(data)
                 self._answered = open_calls - len(protocol.streams)
                 self._activity.note_input(
@@ -299,6 +301,9 @@ class ChannelConnection:
                     has_data=protocol.data_bytes != data_bytes,
                     has_pong=protocol.pongs != pongs,
                     has_window=protocol.window_updates != window_updates,
+                )
+                protocol.acknowledge_bandwidth_pings(
+                    self._activity.received_at, was_blocked=was_blocked
                 )
                 if protocol.is_ready and not self.settled.is_set():
                     self.settled.set()

@@ -185,6 +185,7 @@ class Connection:
 
     def start(self, unsent: bytes) -> None:
         """Prepare for input.  `unsent` is the first output."""
+        self._protocol.bandwidth_pings.begin_pause(self._now())
         self._streams.put(unsent)
         self._streams.is_flush_due = False
         self._lifecycle.call_on_drain(self._wake_now)

@@ -52,6 +52,7 @@ class Conversation:
         self.h2.local_settings = h2.settings.Settings(client=False, initial_values=settings)
         self.requests: dict[int, Request] = {}
         self.pinged_at: list[float] = []
+        self.pongs: list[bytes] = []
         self.goaway: h2.events.ConnectionTerminated | None = None
         self.acknowledges = True
         self._fresh: deque[Request] = deque()
@@ -97,6 +98,8 @@ class Conversation:
                 self.requests[event.stream_id].code = event.error_code
             case h2.events.PingReceived():
                 self.pinged_at.append(trio.current_time())
+            case h2.events.PingAckReceived():
+                self.pongs.append(event.ping_data)
             case h2.events.ConnectionTerminated():
                 self.goaway = event
 
