@@ -204,7 +204,7 @@ async def test_a_renewal_that_waits_for_the_log_delays_no_other(
         monkeypatch.setattr(
             "trioetcd.actors.lease.queue.LeaseQueue.is_expired", lambda _, lease, now: lease == 1
         )
-        router, results = follower.node.parts.leases, {1: [], 2: []}
+        router, results = follower.node.parts.leases_router, {1: [], 2: []}
         router.ask([router.query(one, RENEW, results[one].append) for one in results])
         await trio.sleep(0.5)
         assert results == {1: [], 2: [TimeLeft(60, 60, [])]}
