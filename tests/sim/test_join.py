@@ -19,6 +19,7 @@ from tests.sim.member import FaultyMember
 from trioetcd.actors.backend.buckets import KEY
 from trioetcd.actors.cluster.change_checks import HEALTH_INTERVAL
 from trioetcd.actors.snapshot.actor import Retention
+from trioetcd.server.config.node_settings import NodeSettings
 from trioetcd.server.errors import ReplacementRefused
 from trioetcd.server.node.duties import promotion
 from trioetcd.server.startup import join_request
@@ -29,6 +30,7 @@ from trioetcd.testing.trace import Trace
 from trioetcd.wire.pb import etcdserverpb
 
 ROOT = {"user": "root", "password": "secret"}
+FOUNDERS = {f"m{number}": (f"http://m{number}:2380",) for number in (1, 2, 3)}
 
 run_scenario = partial(simulated.run_scenario, joinable=True, heartbeat_interval=0.2)
 
@@ -214,11 +216,33 @@ def test_only_the_refusal_to_replace_a_running_member_is_final(changes, is_final
         assert isinstance(member.last_error, ReplacementRefused) == is_final
         assert await roles(cluster) == ["m1", "m2", "m3"]
 
-    founders = {f"m{number}": (f"http://m{number}:2380",) for number in (1, 2, 3)}
-    first = [
-        replace(one, founders=founders, initial_cluster={}, **FAST) for one in simple_settings(3)
+    run_cluster(2, play, with_founders)
+
+
+def with_founders(rng) -> list[NodeSettings]:
+    return [
+        replace(one, founders=FOUNDERS, initial_cluster={}, **FAST) for one in simple_settings(3)
     ]
-    run_cluster(2, play, lambda rng: first)
+
+
+@pytest.mark.slow
+def test_a_replica_with_founders_waits_until_its_predecessor_stops():
+    """As in a StatefulSet, whose members have no `replace`."""
+
+    async def play(cluster: Cluster) -> None:
+        old, new = (
+            cluster.add(joining(host, join=(), founders=FOUNDERS, replica=True))
+            for host in ("old", "new")
+        )
+        new.settings = replace(new.settings, name="old")
+        assert await outcome(old) == ""
+        new.boot()
+        await trio.sleep(SECONDS / 2)
+        assert (new.is_up, new.node) == (True, None)
+        await kill(old)
+        assert await outcome(new) == ""
+
+    run_cluster(2, play, with_founders)
 
 
 @pytest.mark.slow
