@@ -87,6 +87,7 @@ class Browser:
     ) -> None:
         self._process = process
         self._sending = sending
+        self._is_sending = trio.Lock()
         self._receiving = receiving
         self._waiting: dict[int, trio.MemorySendChannel[dict[str, Any]]] = {}
 
@@ -96,8 +97,20 @@ class Browser:
             for message in map(json.loads, messages):
                 if message.get("id") in self._waiting:
                     self._waiting.pop(message["id"]).send_nowait(message)
+                elif message.get("params", {}).get("type") == "beforeunload":
+                    await self._leave(message["sessionId"])
                 else:
                     self._hear(message)
+
+    async def _leave(self, session: str) -> None:
+        """Agree to leave a page that has something unsaved."""
+        await self._send(session, "Page.handleJavaScriptDialog", {"accept": True})
+
+    async def _send(self, session: str, method: str, parameters: object, number: int = 0) -> None:
+        message = {"id": number or next(self._process.numbers), "method": method}
+        message |= {"params": parameters, **({"sessionId": session} if session else {})}
+        async with self._is_sending:
+            await self._sending.send_all(json.dumps(message).encode() + b"\0")
 
     def _hear(self, event: dict[str, Any]) -> None:
         """Errors of scripts, and what the content policy forbids."""
@@ -113,12 +126,9 @@ class Browser:
     async def call(self, method: str, session: str = "", **parameters: Any) -> dict[str, Any]:
         """Raises BrowserError."""
         number = next(self._process.numbers)
-        message = {"id": number, "method": method, "params": parameters}
-        if session:
-            message["sessionId"] = session
         sending, receiving = trio.open_memory_channel[dict[str, Any]](1)
         self._waiting[number] = sending
-        await self._sending.send_all(json.dumps(message).encode() + b"\0")
+        await self._send(session, method, parameters, number)
         answer = await receiving.receive()
         if "error" in answer:
             raise BrowserError(answer["error"]["message"])

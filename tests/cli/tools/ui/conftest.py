@@ -3,7 +3,7 @@
 import pytest
 
 from tests.cli.tools.ui.browser import connected
-from tests.cli.tools.ui.scene import Scene
+from tests.cli.tools.ui.scene import Scene, compact
 
 
 @pytest.fixture
@@ -29,6 +29,7 @@ async def ours(scene: Scene):
 
 @pytest.fixture(params=["ours", "go"])
 async def place(request: pytest.FixtureRequest, scene: Scene):
-    """The address of each cluster of a `secure_pair`, and a client of it."""
+    """The address of each cluster of a `secure_pair`, and a client.  It was just compacted."""
     async with scene.client(request.param) as client:
+        await compact(client)
         yield f"/c/{request.param}", client

@@ -10,11 +10,11 @@ import trio
 
 from tests.cli.ctl.terminal import URL
 from tests.seams import open_node
-from trioetcd import Client, NodeSettings
+from trioetcd import NodeSettings
 from trioetcd.cli.console import Console
 from trioetcd.cli.ctl.flags import GLOBAL
 from trioetcd.cli.pflag import parse_flags
-from trioetcd.cli.tools.ui.cluster import open_cluster
+from trioetcd.cli.tools.ui.cluster import Cluster, open_cluster
 from trioetcd.cli.tools.ui.request_guard import Guard
 from trioetcd.cli.tools.ui.server import Pages
 from trioetcd.server.node.embedded_node import serve_clients
@@ -49,9 +49,10 @@ class Asked(list[dict[str, Any]]):
 class Browser:
     """`client` asks the same cluster, named `here`."""
 
-    def __init__(self, pages: Pages, client: Client) -> None:
+    def __init__(self, pages: Pages, cluster: Cluster) -> None:
         self._pages = pages
-        self.client = client
+        self.cluster = cluster
+        self.client = cluster.client
 
     async def ask(
         self,
@@ -112,5 +113,5 @@ async def open_pages(
         async with trio.open_nursery() as nursery:
             if is_monitored:
                 nursery.start_soon(cluster.monitor.run)
-            yield Browser(Pages([cluster], GUARD, may_write=may_write), cluster.client)
+            yield Browser(Pages([cluster], GUARD, may_write=may_write), cluster)
             nursery.cancel_scope.cancel()

@@ -3,16 +3,20 @@
 import json
 import subprocess
 import sys
-from collections.abc import Iterator
-from contextlib import closing, contextmanager
+from collections.abc import AsyncIterator, Iterator
+from contextlib import asynccontextmanager, closing, contextmanager
 from dataclasses import dataclass
+from functools import partial
 from pathlib import Path
 
+from tests.cli.ctl.terminal import Terminal
 from tests.cli.tools.ui.browser import BrowserProcess, Page
 from tests.interop.processes import Server, clean_environment, running
 from tests.interop.secure_server import SecureServer
 from tests.interop.trio_of_servers import started
-from trioetcd import TLSSettings, open_client
+from tests.polling import until
+from trioetcd import Client, TLSSettings, blocking, open_client
+from trioetcd.wire.support.tasks import background_tasks
 
 
 @dataclass
@@ -26,6 +30,11 @@ class Scene:
 
     def client(self, cluster: str):
         return open_client(*self.urls[cluster], tls=self.tls)
+
+    def flags(self, cluster: str) -> list[str]:
+        """The flags by which `ctl` reaches a cluster of a `secure_pair`."""
+        files = (f"--{flag}" for flag in self.members[0].certificate_flags)
+        return [f"--endpoints={','.join(self.urls[cluster])}", *files]
 
 
 @contextmanager
@@ -41,6 +50,20 @@ def serving(home: Path, *arguments: str) -> Iterator[tuple[BrowserProcess, str]]
             yield browser, server.stdout.readline().decode().strip()
         finally:
             server.terminate()
+
+
+@asynccontextmanager
+async def page_server(*flags: str) -> AsyncIterator[str]:
+    """The address of a new `ctl ui` that may write.  It runs in this process, which is cheap."""
+    terminal = Terminal(None)
+    async with background_tasks(partial(terminal.run, "ui", "--write", "--port=0", *flags)):
+        yield (await until(terminal.out.getvalue)).decode().strip()
+
+
+async def compact(client: Client) -> None:
+    """Compact at a new revision, so that all keys were last written before it."""
+    await client.put("compacted", "")
+    await client.compact((await client.delete("compacted")).revision)
 
 
 def write_profiles(home: Path, profiles: dict[str, dict[str, object]]) -> None:
@@ -60,8 +83,8 @@ def single_member(home: Path) -> Iterator[Scene]:
 
 
 @contextmanager
-def secure_pair(home: Path) -> Iterator[Scene]:
-    """The clusters `ours` and `go`, each of one member that requires TLS and a certificate."""
+def secure_pair(home: Path, *, serves_page: bool = True) -> Iterator[Scene]:
+    """The clusters `ours` and `go`, each of one member at which users log in by certificate."""
     certs = home / "certs"
     for words in (["init"], ["node", "etcd", "--hosts=127.0.0.1"]):
         command = [sys.executable, "-m", "trioetcd", "util", "certs", *words, f"--dir={certs}"]
@@ -76,8 +99,20 @@ def secure_pair(home: Path) -> Iterator[Scene]:
         client_cert_file=files["cert"],
         client_key_file=files["key"],
     )
-    with started(list(members.values())) as servers, serving(home, *urls) as (browser, address):
-        yield Scene(browser, address, urls, list(servers), tls=tls)
+    with started(list(members.values())) as servers:
+        for at in urls.values():
+            with blocking.open_client(*at, tls=tls) as client:
+                client.auth.add_role("root")
+                for user in ("root", "etcd"):  # the second is the name in the certificate
+                    client.auth.add_user(user, "secret")
+                    client.auth.grant_role(user, "root")
+                client.auth.enable()
+        if serves_page:
+            with serving(home, *urls) as (browser, address):
+                yield Scene(browser, address, urls, list(servers), tls=tls)
+        else:
+            with closing(BrowserProcess(home)) as browser:
+                yield Scene(browser, "", urls, list(servers), tls=tls)
 
 
 async def go(page: Page, path: str) -> None:

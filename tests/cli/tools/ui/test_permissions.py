@@ -2,18 +2,14 @@
 
 from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager, closing
-from functools import partial
 
 import pytest
 
-from tests.cli.ctl.terminal import Terminal
 from tests.cli.ctl.users import enable_users
 from tests.cli.tools.ui.browser import BrowserProcess, Page, connected
-from tests.cli.tools.ui.scene import go
+from tests.cli.tools.ui.scene import go, page_server
 from tests.interop.processes import Server, running
-from tests.polling import until
 from trioetcd import open_client
-from trioetcd.wire.support.tasks import background_tasks
 
 pytestmark = [pytest.mark.realtime, pytest.mark.timeout(600)]
 
@@ -32,12 +28,11 @@ def member(request, tmp_path):
 
 @asynccontextmanager
 async def opened(browser: BrowserProcess, member: Server, *flags: str) -> AsyncIterator[Page]:
-    terminal, words = Terminal(None), (f"--endpoints={member.client_url}", *flags)
     async with (
-        background_tasks(partial(terminal.run, *words, "ui", "--write", "--port=0")),
+        page_server(f"--endpoints={member.client_url}", *flags) as address,
         connected(browser) as tabs,
     ):
-        page = await tabs.open((await until(terminal.out.getvalue)).decode().strip())
+        page = await tabs.open(address)
         await page.until("document.querySelector('main h1')")
         yield page
         assert page.complaints == []
