@@ -6,7 +6,7 @@ import pytest
 import trio
 
 from tests.cli.ctl.terminal import open_terminal, say
-from tests.cli.tools.jobs.samples import HOSTILE, make_dead, run_job
+from tests.cli.tools.jobs.samples import HOSTILE, make_dead, run_job, waiting_worker
 from trioetcd.cli.tools.jobs import inventory
 
 
@@ -162,3 +162,24 @@ async def test_a_role_sees_what_it_may_read(terminal, client):
     await say(terminal, *grant, "--user=root:secret")
     for kind, name in (("schedule", "ours/report"), ("queue", "ours/jobs")):
         assert [one["name"] for one in await as_json(terminal, kind, "list", app)] == [name]
+
+
+async def test_the_letters_of_another_namespace_are_neither_listed_nor_requeued(terminal, client):
+    queue = client.namespace("__acme/").queue("orders", max_attempts=1)
+    await make_dead(queue, "item")
+    async with waiting_worker(queue, client) as received:
+        for command in (["queue", "list"], ["job-metrics"]):
+            assert "orders" not in (await terminal.run(*command)).out
+        refused = await terminal.run("queue", "requeue", "acme/__orders", "--all")
+        assert refused.status == 1
+        assert 'the queue "orders" in the namespace "__acme/"' in refused.err
+        await say(terminal, "queue", "requeue", "--namespace=__acme/", "orders", "--all")
+        assert await received.receive() == b"item"
+
+
+async def test_a_queue_with_two_underscores_needs_no_worker_to_be_requeued(terminal, client):
+    queue = client.queue("orders__high", max_attempts=1)
+    await make_dead(queue, "item")
+    assert "orders__high" in await say(terminal, "queue", "list")
+    await say(terminal, "queue", "requeue", "orders__high", "--all")
+    assert await queue.get() == b"item"

@@ -10,6 +10,7 @@ from trioetcd.cli.ctl.long_work import Work, long_work
 from trioetcd.cli.ctl.session import Session
 from trioetcd.cli.errors import CommandFailed
 from trioetcd.cli.pflag import Flag
+from trioetcd.cli.tools.jobs.letter_owners import QueueName, possible_owners
 from trioetcd.client import (
     Client,
     DeadLetter,
@@ -44,6 +45,7 @@ class Inventory:
     def __init__(self, session: Session, client: Client, namespace: bytes) -> None:
         self.namespace = namespace
         self._session = session
+        self._whole_store = client
         self._client = client.namespace(namespace)
 
     async def queues(self) -> list[QueueStatus]:
@@ -54,7 +56,10 @@ class Inventory:
 
         async def read(name: str) -> None:
             with suppress(PermissionDenied):
-                found[name] = await self.queue_status(encoded(name))
+                status = await self.queue_status(encoded(name))
+                has_items = status.waiting or status.running or status.delayed
+                if has_items or not await self.other_owners(encoded(name)):
+                    found[name] = status
 
         await run_parallel(PARALLEL_READS, names, read)
         return [found[name] for name in names if name in found]
@@ -64,6 +69,16 @@ class Inventory:
             self._session, f"counting the items of {go_quote(name)}", work=Work.READ
         ):
             return await self._client.queue(name).status()
+
+    async def owners(self, name: bytes) -> list[QueueName]:
+        """The queues that may own the dead letters which this queue shows."""
+        queue = QueueName(self.namespace, name)
+        return await possible_owners(self._session, self._whole_store, queue)
+
+    async def other_owners(self, name: bytes) -> list[QueueName]:
+        """Like `owners`, but empty unless their workers show that the letters are theirs."""
+        owners = await self.owners(name)
+        return [] if (self.namespace, name) in owners else owners
 
     async def queue(self, name: bytes) -> Queue | PriorityQueue:
         """The queue as the kind that its producers use, so that `requeue` keeps priorities."""

@@ -95,6 +95,11 @@ async def remove_dead(invocation: Invocation, *, requeues: bool) -> None:
         raise Misused("give the queue's name, and then either the IDs of dead letters or --all")
     name, ids = encoded(arguments[0]), list(dict.fromkeys(arguments[1:]))
     inventory = await inventory_of(invocation)
+    if others := await inventory.other_owners(name):
+        raise CommandFailed(
+            f"these dead letters belong to {' or '.join(map(str, others))}, which has workers; "
+            "give that name and --namespace"
+        )
     queue: Queue | PriorityQueue = await inventory.queue(name)
     if not ids:  # all are read first, since a requeued item may soon be dead again
         stored = inventory.dead_letters(name, sys.maxsize)

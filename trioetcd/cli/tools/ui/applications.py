@@ -8,15 +8,19 @@ import re
 from collections.abc import Iterator
 from contextlib import contextmanager
 from dataclasses import dataclass, field
+from itertools import islice
 
+from trioetcd.cli.ctl.commands.keys import encoded
 from trioetcd.cli.ctl.session import Session
 from trioetcd.cli.errors import CommandFailed
 from trioetcd.cli.tools.doctor.findings import Finding, Severity
 from trioetcd.cli.tools.jobs.inventory import Inventory
+from trioetcd.cli.tools.jobs.letter_owners import MAX_CANDIDATES, candidates, possible_owners
 from trioetcd.cli.tools.own_access import readable_prefixes
 from trioetcd.cli.tools.ui.protocol import JSONObject, refusal_of, text_of
 from trioetcd.cli.tools.ui.schedule_health import has_no_worker, is_failing
 from trioetcd.client import Client, Quota
+from trioetcd.client.recipes.schedule.directory import DIRECTORY
 from trioetcd.client.values import prefix_range
 from trioetcd.wire.errors import EtcdError, PermissionDenied, Status
 from trioetcd.wire.support.tasks import split
@@ -25,8 +29,8 @@ PAGE_KEYS = 1_000  # in one read of the search for namespaces
 SEARCHED_KEYS = 10_000  # after which that search stops
 MAX_NAMESPACES = 50  # that are checked
 TIGHT_SHARE = 0.9  # of a quota; a limit of bytes refuses writes before its last byte is used
-# A schedule's entry in the directory, or a dead letter.  The group is the namespace.
-_JOB_KEY = re.compile(rb"(.*?)__(?:directory/schedules/|.*/dead/[0-9a-f-]{16})", re.DOTALL)
+_LETTER = re.compile(rb"(.*)/dead/[0-9a-f-]{16,}", re.DOTALL)  # the group is the stem
+_UNCERTAIN = "of a queue whose namespace is uncertain"
 
 # In the order in which the page shows them.
 EXHAUSTED = Finding(
@@ -63,7 +67,9 @@ class Report:
         self, finding: Finding, name: str, detail: str, view: str, /, **parameters: str
     ) -> None:
         link = {"name": name, "detail": detail, "view": view, "parameters": parameters}
-        self.links[finding].append(link)
+        # Several namespaces may show the same dead letters.
+        if not (parameters and any(one["parameters"] == parameters for one in self.links[finding])):
+            self.links[finding].append(link)
 
     @contextmanager
     def checking(self, what: str) -> Iterator[None]:
@@ -125,22 +131,32 @@ def _check_quota(quota: Quota, report: Report) -> None:
 
 async def _check_jobs(inventory: Inventory, report: Report) -> None:
     namespace = text_of(inventory.namespace)
-    where = f" in {namespace}" if namespace else ""
 
-    def add(finding: Finding, name: str, detail: str, view: str) -> None:
-        report.add(finding, name + where, detail, view, namespace=namespace, name=name)
+    def add_schedule(name: str, detail: str) -> None:
+        place = {"namespace": namespace, "name": name}
+        report.add(FAILING, _label(**place), detail, "schedules", **place)
 
-    with report.checking(f"Schedules{where}"):
+    with report.checking(_label("Schedules", namespace)):
         for schedule in await inventory.schedules():
             if has_no_worker(schedule):
-                add(FAILING, schedule.name, "a run is due, but no worker starts it", "schedules")
+                add_schedule(schedule.name, "a run is due, but no worker starts it")
             elif is_failing(schedule):
-                add(FAILING, schedule.name, "its last run did not succeed", "schedules")
-    with report.checking(f"Queues{where}"):
+                add_schedule(schedule.name, "its last run did not succeed")
+    with report.checking(_label("Queues", namespace)):
         for queue in await inventory.queues():
-            if queue.dead:
-                letters = "1 dead letter" if queue.dead == 1 else f"{queue.dead:,} dead letters"
-                add(DEAD, queue.name, letters, "queues")
+            if not queue.dead:
+                continue
+            letters = "1 dead letter" if queue.dead == 1 else f"{queue.dead:,} dead letters"
+            first, *others = await inventory.owners(encoded(queue.name))
+            place = {"namespace": text_of(first.namespace), "name": text_of(first.name)}
+            if others:
+                report.add(DEAD, text_of(first.stem), f"{letters} {_UNCERTAIN}", "queues", **place)
+            else:
+                report.add(DEAD, _label(**place), letters, "queues", **place)
+
+
+def _label(name: str, namespace: str) -> str:
+    return f"{name} in {namespace}" if namespace else name
 
 
 async def _namespaces(
@@ -155,15 +171,24 @@ async def _namespaces(
         if not outermost:
             raise
         keys = await _first_keys(session, client, outermost)
-    found = [match[1] for key in keys if (match := _JOB_KEY.match(key))]
     is_cut = len(keys) >= SEARCHED_KEYS
-    namespaces = list(dict.fromkeys([*opened, *(outermost if is_cut else ()), *found]))
+    found = [*opened, *(outermost if is_cut else ())]
+    found += (namespace for key in keys for namespace in _namespaces_of_schedule(key))
+    for stem in dict.fromkeys(match[1] for key in keys if (match := _LETTER.fullmatch(key))):
+        if queues := candidates(stem):
+            found.append((await possible_owners(session, client, queues[0]))[0].namespace)
+    namespaces = list(dict.fromkeys(found))
     if is_cut or len(namespaces) > MAX_NAMESPACES:
         report.unchecked.append(
             "Queues and schedules may not have been checked in every namespace, because the "
             "cluster has too many keys. To include a namespace, open it in one of those views."
         )
     return namespaces[:MAX_NAMESPACES]
+
+
+def _namespaces_of_schedule(key: bytes) -> list[bytes]:
+    """The namespaces in whose directory this key would be.  A wrong one has no such schedule."""
+    return [key[: found.start()] for found in islice(re.finditer(DIRECTORY, key), MAX_CANDIDATES)]
 
 
 async def _first_keys(session: Session, client: Client, prefixes: list[bytes]) -> list[bytes]:

@@ -38,7 +38,12 @@ async def dead_letters(cluster: Cluster, query: Query) -> JSONObject:
     inventory = _inventory(cluster, query.text("namespace"))
     stored = inventory.dead_letters(query.key("name"), SHOWN_LETTERS + 1, _id(query.text("after")))
     letters = [_letter(letter) async for letter in stored]
-    return {"letters": letters[:SHOWN_LETTERS], "more": len(letters) > SHOWN_LETTERS}
+    owners = await inventory.owners(query.key("name"))
+    return {
+        "letters": letters[:SHOWN_LETTERS],
+        "more": len(letters) > SHOWN_LETTERS,
+        "owners": [{"namespace": text_of(one[0]), "name": text_of(one[1])} for one in owners],
+    }
 
 
 def _letter(letter: DeadLetter) -> JSONObject:
@@ -48,12 +53,23 @@ def _letter(letter: DeadLetter) -> JSONObject:
 
 async def remove_dead(cluster: Cluster, body: JSONObject, *, requeues: bool) -> JSONObject:
     inventory = _inventory(cluster, text_field(body, "namespace"))
-    queue = await inventory.queue(key_of(text_field(body, "name")))
+    name = key_of(text_field(body, "name"))
+    if requeues:
+        await _check_owner(inventory, name, is_chosen=body.get("chosen") is True)
+    queue = await inventory.queue(name)
     remove = queue.requeue if requeues else queue.discard
     with cluster.session.limit():
         if not await remove(_id(text_field(body, "id"))):
             raise Refusal(HTTPStatus.NOT_FOUND, "This dead letter does not exist any more.")
     return {}
+
+
+async def _check_owner(inventory: Inventory, name: bytes, *, is_chosen: bool) -> None:
+    """Raises Refusal unless only this queue can own its letters, or the user has chosen it."""
+    owners = await inventory.owners(name)
+    if (inventory.namespace, name) not in owners or (len(owners) > 1 and not is_chosen):
+        text = f"This letter belongs to {' or '.join(map(str, owners))}. Choose its queue first."
+        raise Refusal(HTTPStatus.CONFLICT, text)
 
 
 def _id(text: str) -> str:

@@ -22,7 +22,9 @@ export function jobView({ cluster, parameters, main, signal }, view, title, load
   }
 
   function namespaces(error) {
-    const readable = (error.told?.readable ?? []).filter((prefix) => !prefix.includes("__")); // those belong to one queue or schedule
+    // The role of a single queue has the prefixes NAMESPACE__claims/NAME/ and NAMESPACE__NAME/.
+    const all = error.told?.readable ?? [];
+    const readable = all.filter((prefix) => !/__(claims|directory)\//.test(prefix) && !all.some((other) => other !== prefix && other.replace("__claims/", "__") === prefix));
     return readable.length > 0 && [el("p", {}, "This user may read these namespaces:"), prefixLinks(readable, (namespace) => address(cluster, view, { ...parameters, namespace }))];
   }
 

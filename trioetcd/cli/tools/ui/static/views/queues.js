@@ -42,11 +42,25 @@ function counts(all, { cluster, parameters: { namespace } }) {
   return table(["Queue", "Waiting", "Running", "Delayed", "Dead", "Oldest waiting", ...(hasOthers ? ["Other keys"] : [])], rows, all.map((one) => one.name));
 }
 
-function deadLetters({ letters, more }, { cluster, parameters, write }, button) {
+/** A letter's key may fit several queues.  Unless their workers show the right one, the user chooses it. */
+function ownership(owners, { cluster, parameters: { namespace = "", name, chosen } }) {
+  const isOwner = owners.some((one) => one.namespace === namespace && one.name === name);
+  if (isOwner && owners.length === 1) return { mayRequeue: true };
+  const label = (one) => el("bdi", {}, brief(one.name), one.namespace ? ` in ${brief(one.namespace)}` : " without a namespace");
+  if (isOwner && chosen) return { mayRequeue: true, note: el("p", { class: "muted" }, "You have chosen ", label({ namespace, name }), " as the queue of these letters.") };
+  const links = owners.map((one) => el("a", { class: "button", href: address(cluster, "queues", { ...one, chosen: owners.length > 1 ? "yes" : "" }) }, label(one)));
+  if (owners.length === 1) return { note: notice("choice", "These letters belong to another queue", "Their keys also fit this queue, which has workers:", links) };
+  const detail = "Their keys fit several queues, and no worker shows the right one. An item that is requeued in the wrong queue never runs. Choose the queue that your application uses:";
+  return { note: notice("choice", "The queue of these letters is uncertain", detail, links) };
+}
+
+function deadLetters({ letters, more, owners }, place, button) {
+  const { cluster, parameters, write } = place;
+  const { mayRequeue, note } = ownership(owners, place);
   const rows = letters.map((one) => {
     const request = { name: parameters.name, id: one.id };
     const value = [quoted(one.value), one.is_cut && el("span", { class: "muted" }, `… (${size(one.size)})`)];
-    const changes = [button("Requeue", "requeue", request, `The letter ${one.id} was requeued.`), " ", button("Discard", "discard", request, `The letter ${one.id} was discarded.`, "Delete this dead letter?")];
+    const changes = [mayRequeue && button("Requeue", "requeue", { ...request, chosen: Boolean(parameters.chosen) }, `The letter ${one.id} was requeued.`), " ", button("Discard", "discard", request, `The letter ${one.id} was discarded.`, "Delete this dead letter?")];
     return [el("span", { class: "mono" }, one.id), time(one.time, unknown()), number(one.attempts), errorText(one.error), value, ...(write ? [changes] : [])];
   });
   const page = (text, after) => el("a", { class: "button small", href: address(cluster, "queues", { ...parameters, after }) }, text);
@@ -54,6 +68,7 @@ function deadLetters({ letters, more }, { cluster, parameters, write }, button) 
     "section",
     { class: "card stack", "data-key": "dead" },
     el("h2", {}, "Dead letters"),
+    rows.length > 0 && note,
     rows.length ? table(["ID", "Time", "Attempts", "Error", "Value", ...(write ? ["Change"] : [])], rows, letters.map((one) => one.id)) : el("p", { class: "muted" }, parameters.after ? "There are no later letters." : "There are none."),
     (more || parameters.after) && omitted([parameters.after && page("First letters", ""), " ", more && page("Later letters", letters.at(-1).id)]),
   );
