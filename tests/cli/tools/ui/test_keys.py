@@ -213,6 +213,17 @@ async def test_history_and_differences(browser: Browser):
     assert next(text for kind, text, _, _ in payload["lines"] if kind == "removed") == "{"
 
 
+async def test_a_version_that_a_compaction_has_kept_can_be_read(browser: Browser):
+    lost, kept = [(await browser.client.put("k", value)).revision for value in ("lost", "kept")]
+    await browser.client.compact((await browser.client.put("other", "")).revision)
+    new = (await browser.client.put("k", "new")).revision
+    lines = (await browser.read(f"differences?key=k&old={kept}&new={new}"))["lines"]
+    assert [line[:2] for line in lines] == [["removed", "kept"], ["added", "new"]]
+    assert (await browser.read(f"value?key=k&revision={kept}"))["text"] == "kept"
+    for target in (f"key?key=k&revision={lost}", f"differences?key=k&old={lost}&new={new}"):
+        assert (await browser.read(target))["error"] == f"Revision {lost} has been compacted."
+
+
 @pytest.mark.slow
 def test_long_texts_are_compared_where_they_differ():
     old = [str(number) for number in range(100_000)]

@@ -28,6 +28,7 @@ from trioetcd.client import KeyValue, Listing
 from trioetcd.client import key as condition_on
 from trioetcd.client.txn import Operation, delete, get
 from trioetcd.client.values import prefix_range
+from trioetcd.wire.errors import Compacted
 from trioetcd.wire.pb import etcdserverpb
 
 SEARCH_KEYS = 1_000  # keys in one read
@@ -101,14 +102,26 @@ async def _read(cluster: Cluster, name: bytes, revision: int) -> KeyValue:
     kept = cluster.values.get(name, revision)
     if kept is not None:
         return kept
-    with cluster.session.limit():
-        found = await cluster.client.range(name, b"", revision=revision)
+    try:
+        with cluster.session.limit():
+            found = await cluster.client.range(name, b"", revision=revision)
+    except Compacted:
+        return await _read_compacted(cluster, name, revision)
     if not found.items:
         when = f"at revision {revision}" if revision else "now"
         details = {"absent": True, "revision": found.revision}
         raise Refusal(HTTPStatus.NOT_FOUND, f"There is no such key {when}.", details)
     cluster.values.keep(found.items[0])
     return found.items[0]
+
+
+async def _read_compacted(cluster: Cluster, name: bytes, revision: int) -> KeyValue:
+    """A compaction keeps the version that was current then, but not the revisions to read it at."""
+    versions = await KeyHistory(cluster.session, name).newest(1, last=revision)
+    if not versions or versions[0].is_delete:
+        raise Refusal(HTTPStatus.GONE, f"Revision {revision:,} has been compacted.")
+    cluster.values.keep(versions[0].kv)
+    return versions[0].kv
 
 
 async def history(cluster: Cluster, query: Query, send_line: Send) -> None:
