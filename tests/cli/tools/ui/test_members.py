@@ -7,6 +7,7 @@ import pytest
 import trio
 
 from tests.cli.ctl.terminal import URL, Terminal
+from tests.cli.ctl.users import enable_users
 from tests.cli.tools.ui.pages import COOKIE, Browser, open_pages
 from tests.seams import open_client, open_node
 from trioetcd import NodeSettings
@@ -17,6 +18,8 @@ from trioetcd.cli.tools.doctor.findings import Finding, Severity
 from trioetcd.cli.tools.ui import leases, overview
 from trioetcd.cli.tools.ui.members import WAITS_ON
 from trioetcd.cli.tools.ui.server import READS
+from trioetcd.client.transport.credentials import AUTHENTICATE
+from trioetcd.client.transport.endpoints import Endpoints
 from trioetcd.server.node.embedded_node import serve_clients
 from trioetcd.wire.net.memory_network import MemoryNetwork
 
@@ -87,6 +90,43 @@ async def test_users_and_roles_are_shown_without_passwords(guarded: Browser):
         response = await guarded.ask(f"/api/here/{what}?key=a&old=1&new=2", COOKIE)
         assert PASSWORD not in response.body.decode()
         assert json.loads(response.body)
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("user", ["root", "ann"])
+async def test_an_open_page_logs_in_once_and_again_for_a_lost_token(user: str, monkeypatch):
+    logins, call = [], Endpoints.call
+
+    async def counting(self, path, *given, **how):
+        logins.extend([path] * (path == AUTHENTICATE))
+        return await call(self, path, *given, **how)
+
+    async def look() -> dict:
+        """Use the page for a whole poll."""
+        polls = len((await browser.read("overview"))["samples"])
+        assert "error" not in await browser.read("leases")
+        assert (await browser.read("changes?key=ann/a&revision=2"))["changes"][0]["time"]
+        while len((payload := await browser.read("overview"))["samples"]) < polls + 2:  # noqa: ASYNC110
+            await trio.sleep(0.05)
+        return payload
+
+    monkeypatch.setattr(overview, "POLL_SECONDS", 0.1)
+    network, settings = MemoryNetwork(), NodeSettings(bcrypt_cost=4)
+    async with open_node(settings) as node, serve_clients(node, URL, network=network):
+        async with open_client(URL, network=network) as client:
+            await client.put("ann/a", "")
+            await enable_users(client, {"ann": ["ann/"]})
+        async with open_client(URL, network=network, user="root", password="secret") as root:
+            await root.log_in()
+            monkeypatch.setattr(Endpoints, "call", counting)
+            async with open_pages(network=network, flags=[f"--user={user}:secret"]) as browser:
+                await look()
+                assert len(logins) == 1
+                await root.auth.change_password(user, "secret")  # which ends the user's tokens
+                await look()
+                logins.clear()
+                payload = await look()
+    assert (logins, payload["members"][0]["role"]) == ([], "leader")
 
 
 async def test_a_silent_cluster_is_reported_as_silent(autojump_clock):
