@@ -135,3 +135,34 @@ async def test_the_keyboard_skips_to_the_content_and_cancels_a_question(page: Pa
         await page.press("Escape")
         await page.until(f"!document.querySelector('.confirm') && {FOCUSED} == '{label}'")
     assert (await client.get("keyboard")).version == 2
+
+
+async def preview_undo(page: Page, at: str, key: str) -> None:
+    await go(page, f"{at}/keys?key={key}&tab=history")
+    await page.until(f"main.querySelector('.undo .wide input').value == '{key}'")
+    await page.click("button", "Show what would change")
+
+
+async def test_an_undo_that_writes_nothing_says_so(page: Page, place):
+    at, client = place
+    for value in "12":
+        await client.put("raced", value)
+    await preview_undo(page, at, "raced")
+    await page.shows("1 to update")
+    await client.put("raced", "theirs")
+    await page.click(".confirm button", "Undo")
+    await page.shows("Nothing was put back: 1 left out.")
+    assert "Back to revision" not in await page.run("document.body.innerText")
+    assert (await client.get("raced")).text == "theirs"
+
+
+async def test_a_letter_of_an_uncertain_queue_is_requeued_only_after_a_choice(page: Page, ours):
+    queue = ours.namespace("shop__eu/").queue("mails", max_attempts=1)
+    await make_dead(queue, "item")
+    await go(page, "/c/ours/queues?namespace=shop&name=eu/__mails")
+    await page.shows("Discard")
+    assert "Requeue" not in await page.run("main.querySelector('.card table').innerText")
+    await page.click(".notice a", "mails in shop__eu/")
+    await page.click("button", "Requeue")
+    await page.shows("There are none")
+    assert await queue.get() == b"item"

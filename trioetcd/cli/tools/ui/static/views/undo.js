@@ -45,7 +45,11 @@ export function undoForm({ cluster, signal, write }, key, revision, done) {
   async function carryOut({ revision, present }, chosen, place) {
     to.value = revision; // for a repetition, when a relative time has moved
     const written = (result) => numbers(result, (action) => `${action}d`);
-    const outcome = (result) => (result.stopped ? `The undo has stopped early. Confirmed: ${written(result)}.` : `Back to revision ${number(revision)}: ${written(result)}.`);
+    const outcome = (result) => {
+      if (result.stopped) return `The undo has stopped early. Confirmed: ${written(result)}.`;
+      if (!total(result)) return `Nothing was put back: ${written(result)}.`;
+      return `${result.left_out ? "Only partly back" : "Back"} to revision ${number(revision)}: ${written(result)}.`;
+    };
     const result = await act(cluster, "undo", { ...chosen, revision, present }, { said: place, done: outcome });
     if (!result) return;
     const detail = result.stopped && `${result.stopped}\nIt is unknown whether more keys were written. Repeat the undo to finish it.`;
