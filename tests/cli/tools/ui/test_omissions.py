@@ -122,6 +122,22 @@ async def test_a_watch_continues_after_a_look_at_a_key(page: Page, place):
     assert await page.run(ROWS) == 2
 
 
+async def test_a_recording_stays_when_another_prefix_is_watched(page: Page, ours):
+    await watch(page, "/c/ours", "stays/")
+    await ours.put("stays/a", "")
+    await page.shows("stays/a")
+    for views in (["Watch"], ["Quotas", "Watch"]):
+        for view in views:
+            await page.click("nav a", view)
+            await page.until(f"main.querySelector('h1').innerText == '{view}'")
+        await page.shows("stays/a")
+    await watch(page, "/c/ours", "another/")
+    await ours.put("stays/b", "")
+    assert not await page.run("dispatchEvent(new Event('beforeunload', {cancelable: true}))")
+    await page.click(".notes a", "stays/")
+    await page.shows("Live; 2 changes")
+
+
 async def test_an_outage_is_shown_and_leases_are_counted_after_it(page: Page, place, scene: Scene):
     at, client = place
     member = scene.members[at == "/c/go"]

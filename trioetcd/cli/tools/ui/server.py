@@ -169,7 +169,8 @@ class Pages:
     def _about(self) -> JSONObject:
         """Data that every view needs, and the last known overview of each cluster."""
         known = {name: one.monitor.cached() for name, one in self._clusters.items()}
-        payload = {"clusters": list(self._clusters), "write": self._may_write}
+        payload: JSONObject = {"clusters": list(self._clusters), "write": self._may_write}
+        payload["endpoints"] = [one.session.endpoints for one in self._clusters.values()]
         return {**payload, "version": ETCD_VERSION, "release": RELEASE, "overviews": known}
 
     def _check_change(self, request: HTTPRequest) -> None:

@@ -10,7 +10,7 @@ export class Refused extends Error {
   }
 }
 
-/** Is notified whether the server answers: `lost` and `back`. */
+/** Is notified whether the server answers: `lost`, `locked` if it needs another token, and `back`. */
 export const server = new EventTarget();
 let isLost = false;
 
@@ -19,27 +19,25 @@ async function ask(address, options) {
   try {
     response = await fetch(address, options);
   } catch (error) {
-    if (error.name !== "AbortError" && !isLost) lose();
+    if (error.name !== "AbortError" && !isLost) lose("lost");
     throw error;
   }
   if (response.ok) return response;
   const told = await response.json().catch(() => ({ error: `HTTP ${response.status}` }));
+  if (told.locked && !isLost) lose("locked");
   throw new Refused(response.status, told);
 }
 
-async function lose() {
+/** A session that is opened elsewhere in this browser unlocks this page, too. */
+async function lose(state) {
   isLost = true;
-  server.dispatchEvent(new Event("lost"));
+  server.dispatchEvent(new Event(state));
   while (isLost) {
     await new Promise((resolve) => setTimeout(resolve, 1000));
-    try {
-      await fetch("/api/clusters");
-      isLost = false;
-    } catch {
-      // still gone
-    }
+    const next = await fetch("/api/clusters").then((response) => (response.status === 401 ? "locked" : "back"), () => "lost");
+    isLost = next !== "back";
+    if (next !== state) server.dispatchEvent(new Event((state = next)));
   }
-  server.dispatchEvent(new Event("back"));
 }
 
 const address = (cluster, what, parameters) => `/api/${encodeURIComponent(cluster)}/${what}${toQuery(parameters)}`;

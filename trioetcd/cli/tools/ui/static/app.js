@@ -24,6 +24,7 @@ const THEMES = ["light dark", "light", "dark"];
 
 let about = { clusters: [], write: false };
 let isIncomplete = false; // a script could not be loaded, which browsers do not try again
+const watched = new Map(); // by cluster, the parameters with which Watch was open last
 let shown = { cluster: null, view: null, page: null, ended: new AbortController() };
 
 const header = el("header", {});
@@ -57,13 +58,13 @@ function showLocked(error) {
     : "Start it again, and open the address that it prints:";
   header.remove();
   navigation.remove();
-  // A session that is opened elsewhere in this browser opens this place, too.
-  setInterval(() => askClusters().then(() => location.reload(), () => {}), 2000);
+  lost.remove(); // the page is loaded again once the server is back
   fill(main, el("div", { class: "locked" }, icon("leases"), notice("empty", title, detail, el("code", {}, "trioetcd ctl ui"))));
 }
 
 async function show() {
   const { cluster, view, parameters } = here();
+  if (view === "watch") watched.set(cluster, parameters);
   if (shown.page?.update && shown.cluster === cluster && shown.view === view) {
     frame(cluster, view);
     return shown.page.update(parameters);
@@ -106,7 +107,7 @@ function frame(cluster, view) {
   );
   navigation.hidden = !cluster;
   const links = Object.entries(VIEWS).map(([name, [label]]) =>
-    el("a", { href: address(cluster, name), "aria-current": name === view && "page", "data-view": name, "data-cluster": cluster }, icon(name), el("span", {}, label)),
+    el("a", { href: address(cluster, name, name === "watch" ? watched.get(cluster) : {}), "aria-current": name === view && "page", "data-view": name, "data-cluster": cluster }, icon(name), el("span", {}, label)),
   );
   fill(navigation, links, cluster && marksPanel(cluster));
   health.refresh(about.clusters);
@@ -127,17 +128,23 @@ server.addEventListener("lost", () => {
   fill(lost, el("strong", {}, "The page cannot reach its server."), " Is ", el("code", {}, "trioetcd ctl ui"), " still running? Trying again…");
   lost.hidden = false;
 });
+server.addEventListener("locked", () => {
+  const how = [" Its server has a new access token. Open the address that ", el("code", {}, "trioetcd ctl ui"), " has printed in another tab, and this tab continues."];
+  fill(lost, el("strong", {}, "This page is locked."), how);
+  lost.hidden = false;
+});
 server.addEventListener("back", async () => {
   lost.hidden = true;
+  const told = await askClusters().catch(() => null); // after a failure, there is another `back`
+  if (!told) return;
+  // These scripts may not fit another release, and what they remember does not fit other clusters.
+  const identity = ({ release, clusters, endpoints }) => JSON.stringify([release, clusters, endpoints]);
+  if (identity(told) !== identity(about)) return location.reload();
   if (hasEdits()) return; // all that follows would replace the form
-  try {
-    about = await askClusters();
-  } catch (error) {
-    return showLocked(error);
-  }
   if (isIncomplete) return location.reload();
   // Streams go on where they were.  What could not be read is read again.
-  if (main.querySelector(".notice.error")) shown.view = null;
+  if (main.querySelector(".notice.error") || told.write !== about.write) shown.view = null;
+  about = told;
   if (!shown.view) show();
 });
 

@@ -16,9 +16,18 @@ export class Recording {
       this.characters += event.record?.length ?? 0;
     }
     if (this.events.length <= MAX_EVENTS && this.characters <= MAX_CHARACTERS) return;
-    // A tenth more is dropped, so that the array is not moved for each further change.
+    this.shrink(0.9); // a tenth more is dropped, so that the array is not moved for each further change
+  }
+
+  /** The share of a recording's room that this one uses. */
+  get share() {
+    return Math.max(this.events.length / MAX_EVENTS, this.characters / MAX_CHARACTERS);
+  }
+
+  /** Drop the oldest changes, until the rest fits into this share of the room. */
+  shrink(share) {
     let cut = 0;
-    while (this.events.length - cut > 0.9 * MAX_EVENTS || this.characters > 0.9 * MAX_CHARACTERS) {
+    while (this.events.length - cut > share * MAX_EVENTS || this.characters > share * MAX_CHARACTERS) {
       const event = this.events[cut++];
       this.dropped += event.gap ? 0 : 1;
       this.characters -= event.record?.length ?? 0;
@@ -36,10 +45,11 @@ export class Recording {
     return wanted ? this.events.filter((event) => event.gap || event.key.toLowerCase().includes(wanted)) : this.events;
   }
 
-  /** A line of JSON for each matching event, and for each place at which changes are missing. */
-  file(text) {
+  /** A line of JSON for each matching event, and for each place at which changes are missing.  `later` counts those after a pause. */
+  file(text, later = 0) {
     const lines = this.matching(text).map((event) => event.record ?? JSON.stringify({ type: "COMPACTED", compact_revision: event.gap }));
     if (this.dropped) lines.unshift(JSON.stringify({ type: "DROPPED", count: this.dropped }));
+    if (later) lines.push(JSON.stringify({ type: "PAUSED", count: later }));
     return new Blob(lines.map((line) => `${line}\n`), { type: "application/x-ndjson" });
   }
 }

@@ -10,7 +10,30 @@ import { brief, moment, number, plural, size, timeOfDay } from "../text.js";
 
 const MAX_ROWS = 1000;
 let eventCount = 0;
-let last = {}; // the state of the last watch, which continues when the user returns to it
+const states = new Set(); // of all watches, the latest last; each continues when the user returns to it
+
+addEventListener("beforeunload", (event) => [...states].some((state) => state.live.count > state.savedCount) && event.preventDefault());
+
+/** `paused` is a copy of `live` from the moment of the pause; `next` is the revision to resume at. */
+function stateOf(cluster, prefix) {
+  const earlier = [...states].find((state) => state.cluster === cluster && state.prefix === prefix);
+  const state = earlier ?? { cluster, prefix, live: new Recording(), paused: null, filter: "", next: 0, savedCount: 0 };
+  states.delete(state);
+  let room = 1; // the other watches share the room of one recording
+  for (const other of [...states].reverse()) {
+    if (!other.live.count && !other.paused) states.delete(other);
+    for (const recording of [other.live, other.paused]) recording?.shrink(room);
+    room = Math.max(0, room - other.live.share);
+  }
+  states.add(state);
+  return state;
+}
+
+function otherRecordings(state) {
+  const others = [...states].filter((other) => other !== state && other.cluster === state.cluster && other.live.count > 0);
+  const link = ({ cluster, prefix, live }) => [" ", el("a", { class: "button small", href: address(cluster, "watch", { prefix }) }, el("bdi", {}, brief(prefix) || "all keys"), ` (${plural(live.count, "change")})`)];
+  return others.length > 0 && el("p", { class: "muted" }, "Other recordings:", others.map(link));
+}
 
 export function watch({ cluster, parameters, main, signal }) {
   const { prefix = "" } = parameters;
@@ -35,9 +58,7 @@ export function watch({ cluster, parameters, main, signal }) {
 }
 
 function showStream(list, cluster, prefix, signal) {
-  // `paused` is a copy of `live` from the moment of the pause; `next` is the revision to resume at.
-  if (last.cluster !== cluster || last.prefix !== prefix) last = { cluster, prefix, live: new Recording(), paused: null, filter: "", next: 0 };
-  const state = last;
+  const state = stateOf(cluster, prefix);
   const shown = () => state.paused ?? state.live;
   let rowsByEvent = new Map();
   let frame = 0;
@@ -45,7 +66,7 @@ function showStream(list, cluster, prefix, signal) {
   let trouble = null; // makes the notice that says why no changes arrive
   const filter = el("input", { type: "search", placeholder: "Filter by key", "aria-label": "Filter by key", spellcheck: "false", value: state.filter });
   const pause = el("button", { class: "small" });
-  const save = el("button", { class: "small", onclick: () => download(shown().file(state.filter)) }, "Save");
+  const save = el("button", { class: "small", onclick: saveFile }, "Save");
   const clear = el("button", { class: "small" }, "Clear");
   const words = el("span", { class: "muted", role: "status" });
   const notes = el("div", { class: "notes" });
@@ -53,6 +74,11 @@ function showStream(list, cluster, prefix, signal) {
   const table = el("table", { class: "events stacked" }, el("thead", {}, el("tr", {}, ["Received", "Revision", "Change", "Key", "Value"].map((name) => el("th", { scope: "col" }, name)))), rows);
   const empty = el("div", {});
   fill(list, el("div", { class: "bar-line" }, filter, pause, save, clear, markButton(cluster, "prefix", prefix), words), notes, el("div", { class: "scroll" }, table), empty);
+
+  function saveFile() {
+    download(shown().file(state.filter, state.live.count - shown().count));
+    if (!state.filter) state.savedCount = shown().count;
+  }
 
   function status() {
     if (state.paused) return `Paused; ${plural(state.live.count - state.paused.count, "new change")}`;
@@ -71,6 +97,7 @@ function showStream(list, cluster, prefix, signal) {
     patch(
       notes,
       trouble?.(),
+      otherRecordings(state),
       matching.length > MAX_ROWS && omitted(`Only the newest ${number(MAX_ROWS)} are listed. Save writes all ${number(matching.length)}.`),
       dropped > 0 && omitted(`The oldest ${plural(dropped, "change")} had no room in the page, and can be neither listed nor saved`, "watch"),
     );
@@ -83,7 +110,7 @@ function showStream(list, cluster, prefix, signal) {
   on(pause, "click", () => (state.paused = state.paused ? null : state.live.copy()));
   on(clear, "click", () => {
     const unseen = state.paused ? state.live.events.filter((event) => event.number > (state.paused.events.at(-1)?.number ?? 0)) : [];
-    Object.assign(state, { live: new Recording(), paused: state.paused && new Recording() });
+    Object.assign(state, { live: new Recording(), paused: state.paused && new Recording(), savedCount: 0 });
     state.live.add(unseen);
   });
 
