@@ -161,6 +161,9 @@ def test_a_dry_run_checks_a_new_machine_and_leaves_it_as_it_was(host, folder):
     assert install(host, folder, dry_run=True).endswith("would install a\n")
     assert (tree(host.root), host.has_user, host.process_id) == (before, False, 0)
     assert host.checked["ETCD_KEY_FILE"] == (folder / "certs/a-key.pem").read_text()
+    host.failing = trial.ADDRESS
+    with pytest.raises(CommandFailed, match="it has failed"):
+        install(host, folder, dry_run=True)
 
 
 @pytest.mark.parametrize(

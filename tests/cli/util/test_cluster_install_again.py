@@ -117,6 +117,12 @@ def test_settings_that_would_not_start_are_refused(host, folder, dry_run):
     assert_refused(host, folder, "would not start", dry_run=dry_run)
 
 
+@pytest.mark.parametrize("password", [b"", b"two\nlines", b"\xff", b"x" * 73])
+def test_a_password_that_would_not_start_is_refused(host, folder, password):
+    (folder / "root-password").write_bytes(password)
+    assert_refused(host, folder, "would refuse the password")
+
+
 def test_no_secret_is_shown_or_recorded(host, folder):
     names = ("AWS_SECRET_ACCESS_KEY", "AWS_SESSION", "ETCD_TYPO", "ETCD_AUTH_TOKEN")
     append(folder / "etcd.env", *(f"{name}=first-secret" for name in names))

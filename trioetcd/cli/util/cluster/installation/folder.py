@@ -54,6 +54,7 @@ def read_folder(host: Host, folder: Path, program: Path) -> Folder:
             f"member: give this machine's copy of {contents.MACHINES}/NAME"
         )
     files = {ROOT_PASSWORD: (folder / ROOT_PASSWORD).read_bytes()}
+    settings.check_password(files[ROOT_PASSWORD])
     for certs in (settings.CLIENT_CERTS, settings.PEER_CERTS):
         paths = (f"{certs}/{stem}.pem" for stem in ("ca", name, f"{name}-key"))
         certificates = {path: (folder / path).read_bytes() for path in paths}

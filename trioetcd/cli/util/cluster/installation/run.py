@@ -70,12 +70,16 @@ class Run:
 
     def _show_first(self) -> None:
         host, folder = self.service.host, self.folder
-        self._check_first()
+        trials = {*self._check_first()} - {trial.BACKUP}  # which writes a file
         for path in folder.files:
             self.say(f"{path}: added")
         account = host.account() or host.account("root")  # the member's user may be yet to come
         assert account is not None
-        self._show_check(self.service.check(Caller(account, folder.variables), folder.files))
+        caller = Caller(account, folder.variables)
+        checked = self.service.check(caller, folder.files)
+        with self.service.staged(caller, folder.files) as trying:
+            first.run_trials(host, trying, trials)
+        self._show_check(checked)
         if account.name != USER:
             self.say(f"not checked: what the user {USER} may read and write")
         self.say(f"would install {folder.name}{' from its backup' * self.options.restore}")

@@ -5,7 +5,7 @@ import shlex
 import tempfile
 import time
 from collections.abc import Iterator, Mapping
-from contextlib import ExitStack
+from contextlib import ExitStack, contextmanager
 from pathlib import Path
 from typing import NamedTuple
 
@@ -36,6 +36,7 @@ TICK_SECONDS = 0.1  # the start of a process is known only to a tick of the cloc
 CODE_FILE = Path(trioetcd.wire.version.__file__)  # pip writes it anew with each release
 _MADE_BY_SYSTEMD = {"STATE_DIRECTORY": DATA, "LOGS_DIRECTORY": "/var/log/etcd"}
 _BUILD_INFO = re.compile(r'trioetcd_build_info\{version="([^"]*)"')
+_STAGED = re.compile(r"/run/trioetcd-\w+")
 _STATE = ("ActiveState", "SubState", "MainPID", "ExecMainStatus", "NeedDaemonReload")
 
 
@@ -77,7 +78,7 @@ class Service:
         for name, value in self._show(unit, "User", "Environment", "EnvironmentFiles"):
             path = value.rpartition(" (ignore_errors=")[0]
             if name == "User":
-                user = value or "root"
+                user = value or USER  # empty if the unit is missing
             elif name == "Environment":
                 variables = dict(word.partition("=")[::2] for word in shlex.split(value))
             elif path == SETTINGS_FILE:
@@ -107,23 +108,26 @@ class Service:
     def check(self, caller: Caller, files: Mapping[str, bytes]) -> str:
         """Run `serve --check` as if these files were in place, and return what it has printed."""
         self.try_program(caller.account)
+        with self.staged(caller, files) as trying:
+            try:
+                return self.host.run(str(self.program), "serve", "--check", caller=trying)
+            except CommandFailed as error:
+                why = _STAGED.sub(CONFIGURATION, error.text)
+                raise CommandFailed(f"the member would not start: {why}") from error
+
+    @contextmanager
+    def staged(self, caller: Caller, files: Mapping[str, bytes]) -> Iterator[Caller]:
+        """A caller whose variables name temporary copies of these files, which are not in place."""
         variables = {**_MADE_BY_SYSTEMD, **caller.variables}
         if drop_in := files.get(DROP_IN_FILE):
             variables |= re.findall(r'(?m)^Environment="(\w+)=(.*)"$', drop_in.decode())
         with tempfile.TemporaryDirectory(prefix="trioetcd-", dir=self.host.path("/run")) as made:
             Path(made).chmod(OPEN_DIRECTORY)
-            staged = f"/run/{Path(made).name}"
             for name, path in caller.variables.items():
                 if path in files:
-                    variables[name] = path.replace(CONFIGURATION, staged)
+                    variables[name] = path.replace(CONFIGURATION, f"/run/{Path(made).name}")
                     self.host.write(variables[name], files[path], caller.account, ExitStack())
-            check = (str(self.program), "serve", "--check")
-            try:
-                printed = self.host.run(*check, caller=Caller(caller.account, variables))
-            except CommandFailed as error:
-                why = error.text.replace(staged, CONFIGURATION)
-                raise CommandFailed(f"the member would not start: {why}") from error
-        return printed.replace(staged, CONFIGURATION)
+            yield Caller(caller.account, variables)
 
     def outdated_parts(self, process_id: int, settings: Variables) -> list[str]:
         """What a restart would load anew.  A member loads certificates and the password as needed.

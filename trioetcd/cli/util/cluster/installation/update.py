@@ -118,7 +118,8 @@ class Update:
                 ) from error
             say(f"restarting {self.name}")
             with deferring_signals():
-                self._restart_or_go_back()
+                # A member that lacks a majority would not serve after the restart either.
+                self._restart_or_go_back(needs_peers=force and not self.state.serves)
 
     def _take_turn(self, stack: ExitStack, say: Callable[[str], None]) -> None:
         say(f"waiting until the cluster can do without {self.name}")
@@ -132,8 +133,8 @@ class Update:
                 f"{error.text}\nwith --force, it restarts even if clients then have to wait"
             ) from error
 
-    def _restart_or_go_back(self) -> None:
-        service, plan, needs_peers = self._service, self.plan, not self.state.serves
+    def _restart_or_go_back(self, *, needs_peers: bool) -> None:
+        service, plan = self._service, self.plan
         see = "`journalctl -u trioetcd` shows why"
         try:
             service.restart(plan.after, needs_peers=needs_peers)
