@@ -36,6 +36,7 @@ jobs:
           - arm
           - machines-image
           - machines-systemd
+          - machines-ansible
           - machines-kubernetes
           - machines-rollouts
     runs-on: ubuntu-24.04

@@ -57,10 +57,10 @@ SESSIONS = {
         "backup.md#A snapshot every hour",
         f"{BY_HAND}#Further members",
         "security.md#Replace the CA",
-        "security.md#Renew certificates",
+        f"{BY_HAND}#Renewed certificates",
         f"{PAGES}/application.md",
     ),
-    "second_runs": (*INSTALL, f"{PAGES}/second_runs.md"),
+    "second_runs": (*INSTALL, "install.md#Change a setting", f"{PAGES}/second_runs.md"),
     "year": year(seed=1),
     "clones": (
         *INSTALL,

@@ -54,7 +54,9 @@ def prepare(cache: Cache, stages: Sequence[str]) -> None:
     cache.wheels()
     if "systemd" in stages:
         cache.patroni()
-    if set(stages) - {"systemd"}:
+    if "ansible" in stages:
+        cache.ansible()
+    if set(stages) - {"systemd", "ansible"}:
         for python in image_pythons():
             cache.base_image(python)
     if set(stages) & {"kubernetes", "rollouts"}:

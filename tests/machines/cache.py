@@ -40,6 +40,7 @@ MASKED_UNITS = (
     *("apt-daily.timer", "apt-daily-upgrade.timer", "fstrim.timer", "e2scrub_all.timer"),
     *("podman-auto-update.timer", "postgresql.service"),
 )
+ANSIBLE = "ansible-core>=2.21,<3"
 PATRONI = "patroni[etcd3,psycopg3]>=4,<5"
 WITHOUT_WHEELS = ("python-etcd", "ydiff==1.4.2")  # which Patroni needs; both are pure Python
 
@@ -86,6 +87,13 @@ class Cache:
     def patroni(self) -> Path:
         """Whatever pip needs for Patroni on a machine."""
         return self._item("patroni", [MACHINE_PYTHON, PATRONI, *WITHOUT_WHEELS], _download_patroni)
+
+    def ansible(self) -> Path:
+        """Whatever pip needs for Ansible and for the last release, on a machine."""
+        wanted = [ANSIBLE, *_requirements(_today_and_released("pyproject.toml")[1])]
+        return self._item(
+            "ansible", [MACHINE_PYTHON, *wanted], lambda to: _download(MACHINE_PYTHON, to, *wanted)
+        )
 
     def image(
         self, name: str, source_hash: str, python: str, build: Callable[[Path], None]

@@ -1,5 +1,11 @@
 """The stages. Each one starts new machines, and can run without the others."""
 
-from tests.machines.stages import image, kubernetes, rollouts, systemd
+from tests.machines.stages import ansible, image, kubernetes, rollouts, systemd
 
-STAGES = {"image": image, "systemd": systemd, "kubernetes": kubernetes, "rollouts": rollouts}
+STAGES = {
+    "image": image,
+    "systemd": systemd,
+    "ansible": ansible,
+    "kubernetes": kubernetes,
+    "rollouts": rollouts,
+}

@@ -105,6 +105,7 @@ def _replace_secrets(machines: Sequence[Machine], patroni: Patroni) -> None:
 
     manual.follow("security.md", "Replace the CA", machines, restart_applications)
     manual.follow("security.md", "Change the root password", machines)
+    manual.follow("install.md", "Change a setting", machines)
     first.shell("systemctl start trioetcd-backup")
 
 
@@ -135,7 +136,7 @@ def _lose_everything(machines: Sequence[Machine]) -> None:
     """Only the archive and the operator's own files are left."""
     first = machines[0]
     first.shell("trioetcd ctl put backed-up yes; tar -C /root -cf /share/own.tar prod .config")
-    _wait_for_backup(first, "last", "write")
+    wait_for_backup(first, "last", "write")
     for machine in machines[:3]:
         machine.shell("systemctl kill --signal=STOP trioetcd")
     for number, machine in enumerate(machines[:3], 1):
@@ -152,7 +153,7 @@ def _set_address_of_infra3(machines: Sequence[Machine], address: str) -> None:
         machine.shell(f"sed -i 's/.* infra3$/{address} infra3/' /etc/hosts")
 
 
-def _wait_for_backup(admin: Machine, key: str, value: str) -> None:
+def wait_for_backup(admin: Machine, key: str, value: str) -> None:
     """Write a key, and wait until the archive has it."""
     revision = json.loads(admin.shell(f"trioetcd ctl put {key} {value} -w json"))["header"][
         "revision"
@@ -176,7 +177,7 @@ def _check_backup_under(leader: Machine, admin: Machine) -> None:
     """Only the leader writes the archive, so a new member's sandbox matters only once it leads."""
     report(f"The backup continues with {leader.name} as the leader")
     admin.until(f"trioetcd ctl move-leader {leader.name}")
-    _wait_for_backup(admin, "leader", leader.name)
+    wait_for_backup(admin, "leader", leader.name)
     leader.shell("curl -s http://127.0.0.1:2381/metrics | grep -x 'etcd_server_is_leader 1.*'")
     admin.until("trioetcd ctl doctor")
 
