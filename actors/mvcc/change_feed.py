@@ -5,7 +5,7 @@ hub that is further behind, or has been restarted, reads the rest from the rows,
 starts at an old revision.
 """
 
-from bisect import bisect_right
+from bisect import bisect_left, bisect_right
 from operator import attrgetter
 
 from trioetcd.actors.backend.backend import Backend
@@ -95,8 +95,8 @@ def changes_between(
 ) -> list[Event]:
     """Return the earliest changes with first <= main <= last; see `Store.events`."""
     events, is_cut = scan_events(index, rows, (first, sub), (last + 1, 0), limit, max_bytes)
-    if is_cut:
-        return [event for event in events if event.main != events[-1].main] or events
+    if is_cut and events:
+        return events[: bisect_left(events, events[-1].main, key=_main)] or events
     return events
 
 

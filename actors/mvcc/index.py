@@ -232,24 +232,32 @@ class KeyIndex:
         past = self._past.get(key)
         if past is None:
             return None
-        found = _until(past, revision)
-        if not found:
-            return None
-        entry = _unpack(past, found - 1)
-        return None if entry[2] else entry
+        main, seal = _unpack_from(past, -_PAST_BYTES)  # most reads need the previous version
+        if main > revision:
+            found = _until(past, revision)
+            if not found:
+                return None
+            main, seal = _unpack_from(past, (found - 1) * _PAST_BYTES)
+        return None if seal & 1 else (main, seal >> 1, False)
 
-    def has(self, key: bytes, change: KeyRevision) -> bool:
+    def has(self, key: bytes, main: int, seal: int, is_deletion: bool) -> bool:
         """Return whether this is one of the key's revisions."""
         newest = self._newest.get(key)
-        if newest is not None and (newest[0], newest[1], not newest[3]) == change:
+        if newest is None:
+            return False
+        if newest[0] == main and newest[1] == seal and is_deletion == (not newest[3]):
             return True
         past = self._past.get(key)
         if past is None:
             return False
-        end = _until(past, change[0])
-        for at in range(end - 1, -1, -1):  # one pass, unless a revision has changed the key twice
-            if (older := _unpack(past, at)) == change or older[0] < change[0]:
-                return older == change
+        wanted = main, seal * 2 + is_deletion
+        if _unpack_from(past, -_PAST_BYTES) == wanted:
+            return True
+        for at in range(
+            _until(past, main) - 1, -1, -1
+        ):  # once, unless `main` changed the key twice
+            if (older := _unpack_from(past, at * _PAST_BYTES)) == wanted or older[0] < main:
+                return older == wanted
         return False
 
     def turnover(self, revision: int) -> int:

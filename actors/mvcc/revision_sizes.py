@@ -6,8 +6,6 @@ unless it has hundreds of rows.
 Pure.
 """
 
-from collections.abc import Iterator
-
 from trioetcd.actors.mvcc.rows import FIRST_REVISION
 
 type Position = tuple[int, int]
@@ -53,13 +51,16 @@ class RevisionSizes:
             self._first = revision
             self._large = {main: size for main, size in self._large.items() if main >= revision}
 
-    def positions(self, start: Position, stop: Position) -> Iterator[Position]:
-        """Yield the counted rows in [start, stop), in order.  Those revisions must exist."""
-        for main in range(max(start[0], self._first), stop[0] + (stop[1] > 0)):
-            size = self.get(main)
-            if size == 1 and main != start[0]:
-                yield main, 0
-            else:
-                first = start[1] if main == start[0] else 0
-                for sub in range(first, min(size, stop[1]) if main == stop[0] else size):
-                    yield main, sub
+    def is_empty(self, start: Position, stop: Position) -> bool:
+        """Return whether `stop` is not before `start`, and no counted row is in [start, stop).
+
+        The revisions of that range must exist.
+        """
+        main, sub = start
+        if main < self._first <= stop[0]:
+            main, sub = self._first, 0
+        while main < stop[0] and main >= self._first:
+            if sub < self.get(main):
+                return False
+            main, sub = main + 1, 0
+        return start <= stop and (sub >= stop[1] or sub >= self.get(main))

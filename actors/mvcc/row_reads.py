@@ -6,7 +6,7 @@ does not match.  All functions raise DatabaseDamaged then, and also if a row is 
 """
 
 from collections.abc import Sequence
-from operator import lt
+from functools import partial
 from typing import NamedTuple, Protocol, cast
 
 from trioetcd.actors.backend.backend import Backend, may_be_cut
@@ -18,8 +18,8 @@ from trioetcd.actors.mvcc.revision_sizes import Position
 from trioetcd.actors.mvcc.rows import (
     CRC_BITS,
     CRC_MASK,
+    TOMBSTONE_BYTES,
     checked_rows,
-    is_tombstone,
     key_of,
     pack_row_key,
     parse_row_key,
@@ -55,6 +55,9 @@ class Event(NamedTuple):
     key: bytes
     keyvalue: bytes
     dead: bool
+
+
+_new_event = partial(tuple.__new__, Event)  # half the time of `Event(...)`
 
 
 def read_row(rows: RowReader, entry: Entry) -> bytes:
@@ -95,20 +98,23 @@ def scan_events(
     them, or return intact ones from another place.
     """
     found = checked_rows(rows.scan(KEY, row_key(*start), row_key(*stop), limit, max_bytes))
-    events = []
+    events: list[Event] = []
+    has, sizes = index.has, index.sizes
+    # The rows must ascend within [start, stop), and include all that the index has counted in the
+    # part that was scanned.  (next_main, next_sub) follows the last row.
+    next_main, next_sub = start
     for row, keyvalue in found:
         main, _, sub = parse_row_key(row)
-        key, is_deletion = key_of(keyvalue), is_tombstone(row)
-        if not index.has(key, (main, seal_of(sub, keyvalue), is_deletion)):
+        key, is_deletion = key_of(keyvalue), len(row) == TOMBSTONE_BYTES
+        if not has(key, main, sub << CRC_BITS | crc32c(keyvalue), is_deletion):
             raise rows.wrong_row()
-        events.append(Event(main, sub, key, keyvalue, is_deletion))
-    is_cut = may_be_cut(found, limit, max_bytes)
-    # The rows must ascend within [start, stop), and include all that the index has counted in the
-    # part that was scanned.
-    positions = [event[:2] for event in events]  # (main, sub)
-    end = max(positions, default=start) if is_cut else min(stop, (index.last + 1, 0))
-    order = [(event.main, event.sub, event.dead) for event in events]
-    in_order = not order or all(map(lt, [start, *order], [*order, stop], strict=False))
-    if not (in_order and all(map(set(positions).__contains__, index.sizes.positions(start, end)))):
+        is_next = main == next_main and sub == next_sub
+        if not (is_next or sizes.is_empty((next_main, next_sub), (main, sub))):
+            raise rows.wrong_row()
+        next_main, next_sub = main, sub + 1
+        events.append(_new_event((main, sub, key, keyvalue, is_deletion)))
+    is_cut, after = may_be_cut(found, limit, max_bytes), (next_main, next_sub)
+    end = min(stop, (index.last + 1, 0))
+    if (events and after > stop) or not (is_cut or after > end or sizes.is_empty(after, end)):
         raise rows.wrong_row()
     return events, is_cut

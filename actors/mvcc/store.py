@@ -89,7 +89,7 @@ class Hash(NamedTuple):
     compact_revision: int
 
 
-RESTORED_ROWS = 5000  # read and indexed in one step: about 8 ms
+RESTORED_ROWS = 1500  # read and indexed in one step: a few milliseconds
 LOGGED_ROWS = 250_000  # between two log lines about the progress: about a second
 
 
@@ -585,10 +585,10 @@ def _parse_rows(
     rows: list[tuple[bytes, bytes]], leased: dict[bytes, int]
 ) -> Iterable[tuple[bytes, Record]]:
     """Parse rows for `KeyIndex.restore`, and keep the last lease of each key in `leased`."""
-    parse = mvccpb.KeyValue.FromString
+    parsed = mvccpb.KeyValue()  # a new message for each row would take longer than the parsing
     for row, keyvalue in rows:
         main, _, sub = parse_row_key(row)
-        parsed = parse(keyvalue)
+        parsed.ParseFromString(keyvalue)
         # Like `seal_of` and `is_tombstone`, without a call for each row.
         key, seal = parsed.key, sub << CRC_BITS | crc32c(keyvalue)
         if len(row) == TOMBSTONE_BYTES:

@@ -5,7 +5,7 @@ encoded, once for all of them, so a thousand watchers of one range cost as much 
 Source: etcd server/storage/mvcc/watcher_group.go.
 """
 
-from collections.abc import Callable, Iterable, Iterator
+from collections.abc import Callable, Iterable, Iterator, Sequence
 from typing import Any
 
 from trioetcd.actors.mvcc.change_feed import Event
@@ -15,6 +15,8 @@ from trioetcd.actors.watch.intervals import IntervalTree
 from trioetcd.actors.watch.watcher import NO_DELETIONS, NO_PUTS, WITH_PREVIOUS, Watcher
 
 type Previous = Callable[[bytes, int], bytes | None]  # (key, revision) -> the KeyValue before it
+
+MANY_CHANGES = 50  # of a batch, for which it pays to check whether one search serves them all
 
 # Shared by the interests that have no events, and never changed.  Two lists for each idle watch
 # would be a quarter of its objects, which the garbage collector has to examine.
@@ -120,11 +122,17 @@ class Interests:
                 found += interests.values()
         return found
 
-    def gather(self, changes: Iterable[Event], previous: Previous) -> list[Interest]:
+    def gather(self, changes: Sequence[Event], previous: Previous) -> list[Interest]:
         """Add the events of a batch to the interests that include their keys.
 
         Returns those interests.
         """
+        if len(changes) >= MANY_CHANGES and not self._by_key:
+            keys = [change.key for change in changes]
+            shared = self.of(min(keys))
+            has_all = sum([len(interest.watchers) for interest in shared]) == self._size
+            if has_all and shared == self.of(max(keys)):  # so every range includes every key
+                return _gather(changes, lambda _: shared, previous)
         return _gather(changes, self.of, previous)
 
 
@@ -163,7 +171,5 @@ def _with_previous(
 
     A key that one transaction deletes and puts again existed before, but counts as created.
     """
-    before = previous(key, main)
-    if before is not None and not is_deletion and is_created_at(keyvalue, key, main):
-        before = None
-    return encode_event(main, keyvalue, is_deletion, before)
+    is_creation = not is_deletion and is_created_at(keyvalue, key, main)
+    return encode_event(main, keyvalue, is_deletion, None if is_creation else previous(key, main))
