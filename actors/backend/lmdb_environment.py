@@ -18,6 +18,7 @@ import os
 from collections.abc import Callable, Iterator
 from contextlib import ExitStack, contextmanager, suppress
 from dataclasses import dataclass, field
+from itertools import islice
 from pathlib import Path
 from tempfile import TemporaryDirectory
 from typing import Protocol
@@ -25,13 +26,14 @@ from typing import Protocol
 import lmdb
 
 from trioetcd.actors.backend.buckets import ALL
-from trioetcd.actors.backend.checksums import Checksums, Sums, verified
+from trioetcd.actors.backend.checksums import Checksums, Sums, mismatch
 from trioetcd.actors.backend.engine import Row
 from trioetcd.actors.backend.errors import damaged, naming
 from trioetcd.actors.backend.lmdb_files import lock_of
 from trioetcd.actors.backend.lmdb_format import META_PAGES, TREES
 from trioetcd.wire.errors import Refused, Status
 from trioetcd.wire.support import durable_files
+from trioetcd.wire.support.crc import crc32c
 from trioetcd.wire.support.portability import os_files, os_processes
 
 LIB_VERSION = 0  # LMDB 0.9; py-lmdb 3 also includes 1.0, and neither reads the other's files
@@ -250,26 +252,22 @@ class LMDBSnapshot:
             if self._sums is None:
                 raise damaged("its meta pages have changed unexpectedly")
             try:
-                yield from verified(bucket, self._stored_rows(bucket), self._sums[bucket])
+                remaining = self._sums[bucket]
+                last: bytes | None = None
+                while (transaction := self._transaction) is not None:
+                    with transaction.cursor(db=self.opened.databases[bucket]) as cursor:
+                        for row in _rows_after(cursor, last):
+                            remaining -= crc32c(row[0] + row[1])
+                            yield row
+                            if self._transaction is not transaction:
+                                last = row[0]  # continue after this row in the copy
+                                break
+                        else:
+                            if remaining:
+                                raise mismatch(bucket)
+                            return
             except lmdb.Error as error:
                 raise damaged(str(error)) from error
-
-    def _stored_rows(self, bucket: str) -> Iterator[Row]:
-        last: bytes | None = None
-        while (transaction := self._transaction) is not None:
-            with transaction.cursor(db=self.opened.databases[bucket]) as cursor:
-                if last is not None:
-                    cursor.set_key(last)
-                rows = iter(cursor)
-                if last is not None:
-                    next(rows)
-                for row in rows:
-                    yield row
-                    if self._transaction is not transaction:
-                        last = row[0]  # continue after this row in the copy
-                        break
-                else:
-                    return
         raise self._refusal()
 
     def _refusal(self) -> Refused:
@@ -330,6 +328,14 @@ class LMDBSnapshot:
         del self.opened.snapshots[self]
         if self.opened.is_replaced and not self.opened.snapshots:
             self._retire(self.opened)
+
+
+def _rows_after(cursor: lmdb.Cursor[bytes], key: bytes | None) -> Iterator[Row]:
+    """Iterate over the rows after the one with this key, or over all."""
+    if key is None:
+        return iter(cursor)
+    cursor.set_key(key)
+    return islice(cursor, 1, None)
 
 
 class SnapshotCopy:

@@ -78,7 +78,8 @@ class KVHash:
         self.value = crc32c(KEY.encode())
         self._index = store.index
         self._scan = VerifiedScan(store.backend, store.revision)
-        self._anything_alive: bool | None = None
+        self._anything_alive = False  # at the revision; see `_survivors`
+        self._unexamined: bytes | None = b""  # where the search for such a key continues
 
     def step(self, rows: int = SLICE_ROWS) -> bool:
         """Hash the next rows.  Returns False when the hash is complete.
@@ -93,12 +94,13 @@ class KVHash:
             raise MemberDamaged
         if store.index is not self._index:
             self._begin()
+        if self.compact_revision > 0 and self._is_searching():
+            return True
         page = self._scan.page(rows)
         end = _rows_until(page, self.revision)
         compacted = min(end, _rows_until(page, self.compact_revision))
-        hashed = self._survivors(page[:compacted]) + page[compacted:end]
-        data = b"".join(chain.from_iterable(hashed))
-        self.value = crc32c(data, self.value)
+        survivors = chain.from_iterable(self._survivors(page[:compacted]))
+        self.value = crc32c(b"".join([*survivors, *self._scan.joined[compacted:end]]), self.value)
         return not self._scan.is_done  # rows after the revision are only verified
 
     def _survivors(self, rows: list[Row]) -> list[Row]:
@@ -109,8 +111,6 @@ class KVHash:
         """
         latest = _rows_until(rows, self.compact_revision - 1)
         rows = rows[:latest] + [row for row in rows[latest:] if not is_tombstone(row[0])]
-        if rows and self._anything_alive is None:
-            self._anything_alive = any(self._alive_keys())
         if not self._anything_alive:
             return rows
         at, revision, survivors = self._store.index.at, self.revision, []
@@ -122,12 +122,14 @@ class KVHash:
                 survivors.append(row)
         return survivors
 
-    def _alive_keys(self) -> Iterator[bool]:
-        index, start = self._store.index, b""
-        while keys := index.all_keys(start, None, SLICE_ROWS):
-            for key in keys:
-                yield index.at(key, self.revision) is not None
-            start = keys[-1] + b"\0"
+    def _is_searching(self) -> bool:
+        """Look for a live key among the next ones.  Returns whether that needs another step."""
+        if self._unexamined is not None:
+            keys = self._index.all_keys(self._unexamined, None, SLICE_ROWS)
+            self._anything_alive = any(self._index.at(key, self.revision) for key in keys)
+            is_decided = self._anything_alive or len(keys) < SLICE_ROWS
+            self._unexamined = None if is_decided else keys[-1] + b"\0"
+        return self._unexamined is not None
 
 
 def short_hash(store: Store, revision: int) -> Hash | None:

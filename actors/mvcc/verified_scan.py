@@ -1,14 +1,17 @@
 """Reads all rows of bucket KEY in pages, and verifies them on the way."""
 
 from bisect import bisect_left
+from itertools import starmap
+from operator import add
 
 from trioetcd.actors.backend.backend import Backend, may_be_cut
 from trioetcd.actors.backend.buckets import KEY
-from trioetcd.actors.backend.checksums import checksum_of, mismatch
+from trioetcd.actors.backend.checksums import mismatch
 from trioetcd.actors.backend.engine import Row
 from trioetcd.actors.backend.errors import naming
 from trioetcd.actors.mvcc.rows import checked_rows, row_key
 from trioetcd.actors.mvcc.step_limits import SLICE_BYTES
+from trioetcd.wire.support.crc import crc32c
 
 _AFTER_ALL = 1 << 63  # revisions are int64
 
@@ -22,6 +25,7 @@ class VerifiedScan:
 
     def __init__(self, backend: Backend, revision: int = _AFTER_ALL) -> None:
         self.is_done = False
+        self.joined: list[bytes] = []  # the key and value of each row of the latest page
         self._backend = backend
         self._start, self._stop = b"", row_key(revision + 1, 0)
         self._uncommitted = backend.first_uncommitted_row or self._stop
@@ -32,7 +36,8 @@ class VerifiedScan:
         """Return the next rows.  Raises DatabaseDamaged, at the latest instead of the last page."""
         backend = self._backend
         rows = checked_rows(backend.scan(KEY, self._start, self._stop, limit, SLICE_BYTES))
-        self._remaining -= checksum_of(rows[: bisect_left(rows, (self._uncommitted,))])
+        self.joined = list(starmap(add, rows))
+        self._remaining -= sum(map(crc32c, self.joined[: bisect_left(rows, (self._uncommitted,))]))
         self.is_done = not may_be_cut(rows, limit, SLICE_BYTES)
         if not self.is_done:
             self._start = rows[-1][0] + b"\0"

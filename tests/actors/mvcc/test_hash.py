@@ -2,7 +2,16 @@
 
 import pytest
 
-from tests.actors.mvcc.stores import clean, compact, hash_of, new_store, put, reopened, replaced
+from tests.actors.mvcc.stores import (
+    clean,
+    compact,
+    delete,
+    hash_of,
+    new_store,
+    put,
+    reopened,
+    replaced,
+)
 from tests.actors.mvcc.transactions import apply_txn
 from trioetcd.actors.backend.buckets import KEY, META, SCHEDULED_COMPACTION
 from trioetcd.actors.mvcc.hash import KVHash
@@ -77,3 +86,17 @@ def test_a_hash_starts_again_when_the_store_is_replaced():
     while present.step(3):
         pass
     assert (present.value, present.revision) == (hash_of(store), store.revision)
+
+
+@pytest.mark.parametrize("is_any_alive", [False, True])
+def test_the_search_for_a_live_key_takes_several_steps(is_any_alive: bool, monkeypatch):
+    store = new_store()
+    for number in range(20):
+        put(store, b"%02d" % number)
+    compact(store, store.revision)
+    delete(store, b"00", b"19" if is_any_alive else b"20")
+    expected = hash_of(store)
+    monkeypatch.setattr("trioetcd.actors.mvcc.hash.SLICE_ROWS", 4)
+    run = KVHash(store)
+    assert len(list(iter(run.step, False))) >= 4
+    assert run.value == expected
