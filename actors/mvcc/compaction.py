@@ -38,6 +38,7 @@ from trioetcd.wire.support.log import Log
 from trioetcd.wire.support.timing import Histogram, doubling
 
 WAITING_ROWS = 250_000  # about 18 MB
+MERGED_ROWS = 2000  # sorted in one step, on average: 1 to 2 ms
 # A put leaves at most one key to examine and two rows to remove: its own, and that of a deletion.
 # A compaction that does more than that for each put catches up.
 WORK_PER_PUT = 4
@@ -93,7 +94,8 @@ class Compaction:
             yield 2, index.compact_repeated(key, self.revision)
 
     def _in_order(self, runs: list[list[bytes]]) -> Iterator[tuple[int, list[bytes]]]:
-        for rows in batched(chain.from_iterable(merge_in_slices(runs)), self._work, strict=False):
+        ordered = chain.from_iterable(merge_in_slices(runs, MERGED_ROWS))
+        for rows in batched(ordered, self._work, strict=False):
             yield len(rows), list(rows)
 
 

@@ -48,6 +48,7 @@ def run_to_end[T](work: Slices[T]) -> T:
 
 SORTED_ITEMS = 1000  # sorted in one step: less than a millisecond
 SAMPLES_PER_SLICE = 16  # of SORTED_ITEMS: enough for slices of similar sizes
+SAMPLES_PER_MERGE = 10
 DISTRIBUTED_ITEMS = 5000  # assigned to slices in one step: 2 ms
 
 
@@ -81,14 +82,16 @@ def sort_in_slices[T](
             yield [items[at] for at in share[start : start + SORTED_ITEMS]]
 
 
-def merge_in_slices(runs: list[list[bytes]]) -> Iterator[list[bytes]]:
+def merge_in_slices(
+    runs: list[list[bytes]], items: int = DISTRIBUTED_ITEMS
+) -> Iterator[list[bytes]]:
     """Yield the keys of sorted runs in order, in slices.
 
-    No key may occur twice.  The runs are emptied.  About DISTRIBUTED_ITEMS keys are merged at a
-    time.  They fit into the CPU's cache, which makes this faster than one sort.
+    No key may occur twice.  The runs are emptied.  About `items` keys are merged at a time.
+    They fit into the CPU's cache, which makes this faster than one sort.
     """
     # Each run is sampled at other places (97 is a prime), or the samples of similar runs cluster.
-    spacing, per_cut = SORTED_ITEMS, DISTRIBUTED_ITEMS // SORTED_ITEMS
+    spacing, per_cut = items // SAMPLES_PER_MERGE, SAMPLES_PER_MERGE
     sample = sorted(key for at, run in enumerate(runs) for key in run[at * 97 % spacing :: spacing])
     for cut in [*sample[per_cut::per_cut], None]:
         share: list[bytes] = []

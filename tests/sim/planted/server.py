@@ -322,7 +322,7 @@ STORAGE = [
         "compaction-removes-deletion-before-put",
         WrongResult,
         "actors/mvcc/compaction.py",
-        "chain.from_iterable(merge_in_slices(runs))",
+        "chain.from_iterable(merge_in_slices(runs, MERGED_ROWS))",
         "sorted(chain.from_iterable(runs), reverse=True)",
         _focus("crash-in-compaction"),
     ),
