@@ -62,6 +62,7 @@ from trioetcd.wire.support.timing import long_steps
 
 INBOX_CALLS = 256
 SLICE_ENTRIES = 500  # entries applied in one step, which takes a few milliseconds
+SETTLED_KEYS = 5000  # moved between leases in one step, after a long entry: 1 to 3 ms
 COMPACTED_KEYS = 500  # looked at by compaction in one step
 MAX_COMPACTED_KEYS = 5000  # limit of the flag: no other task runs during a step
 COMPACTION_PAUSE = 0.01  # seconds between steps of a compaction; etcd's default
@@ -392,6 +393,8 @@ class _Mvcc:
                     return
         except Exception as error:
             await self._fail_unless_damaged(error)
+        while self._applier.leases.settle(SETTLED_KEYS):
+            await trio.lowlevel.checkpoint()
 
     def _slices_of(self, entry: Entry) -> Iterator[None]:
         began = self._now()

@@ -12,7 +12,7 @@ Source: etcd server/etcdserver/apply (uber_applier, backend, capped, corrupt).
 
 import math
 from collections import defaultdict
-from collections.abc import Callable
+from collections.abc import Callable, Iterable
 from functools import partial
 from typing import Protocol
 
@@ -358,11 +358,11 @@ class Applier:
         if keys:
             self.authors.note_lease_end(self.store.revision + 1, lease_id)
         if len(keys) > self.store.step_keys:
-            raise NeedsIncrementalRun(self._revoke_in_slices(lease_id, list(keys)))
+            raise NeedsIncrementalRun(self._revoke_in_slices(lease_id, keys))
         self.store.delete_keys(self.leases.revoke(lease_id))
         return self.store.revision, b""
 
-    def _revoke_in_slices(self, lease_id: LeaseID, keys: list[bytes]) -> Slices[Answer]:
+    def _revoke_in_slices(self, lease_id: LeaseID, keys: Iterable[bytes]) -> Slices[Answer]:
         yield from self.store.delete_keys_incrementally(keys)
         self.leases.remove(lease_id)
         self.store.publish()

@@ -18,6 +18,7 @@ type LeaseID = int  # any int64 but 0
 BUCKET = "lease"
 NO_LEASE: LeaseID = 0
 MAX_TTL = 9_000_000_000  # seconds; etcd's, so that a deadline in nanoseconds fits an int64
+ALL_KEYS = 1 << 62  # as a limit
 TTL_BUCKETS = 24  # buckets of the histogram of granted TTLs: 1, 2, 4, … 2**23 seconds
 
 
@@ -65,8 +66,8 @@ class LeaseTable:
     """Every lease of the cluster.
 
     Invariant: `_lease_of[key] == id` exactly when `key` is in the keys of lease `id`, or will be
-    after `publish`.  The rows are the leases with their TTLs.  Attachments are not stored: a key's
-    row names its lease, and the store attaches it again when it is restored.
+    after `publish` and `settle`.  The rows are the leases with their TTLs.  Attachments are not
+    stored: a key's row names its lease, and the store attaches it again when it is restored.
     """
 
     def __init__(self, rows: LeaseRows, *, min_ttl: int, persist_checkpoints: bool = True) -> None:
@@ -82,6 +83,8 @@ class LeaseTable:
         self._changes = LeaseChanges()
         # Leases and the keys that moved since `begin_unpublished`.
         self._unpublished: dict[LeaseID, dict[bytes, None]] | None = None
+        # Published keys that may still be with the wrong lease, and those of removed leases.
+        self._unsettled: list[tuple[LeaseID, dict[bytes, None]]] = []
         self.attachments = 0  # changes whenever a key may have been attached
         self.id_sum = 0  # of all leases, by which members compare their tables
         self.granted_total = 0
@@ -95,7 +98,7 @@ class LeaseTable:
         self._leases.clear()
         self._lease_of.clear()
         self._changes = LeaseChanges()
-        self._unpublished = None
+        self._unpublished, self._unsettled = None, []
         for row in rows:
             stored = leasepb.Lease.FromString(row)
             self._leases[stored.ID] = Lease(max(stored.TTL, self.min_ttl), stored.RemainingTTL)
@@ -142,7 +145,9 @@ class LeaseTable:
 
     def remove(self, lease_id: LeaseID) -> None:
         """Remove a lease whose keys have been deleted."""
-        del self._leases[lease_id]
+        keys = self._leases.pop(lease_id).keys
+        if keys and self._unpublished is not None:  # too many to be freed in one step
+            self._unsettled.append((lease_id, keys))
         self._rows.delete(BUCKET, row_key(lease_id))
         self._changes.granted.pop(lease_id, None)
         self._changes.checkpointed.pop(lease_id, None)
@@ -211,22 +216,35 @@ class LeaseTable:
 
     def begin_unpublished(self) -> None:
         """Keep attachments and detachments from readers until `publish`."""
+        self.settle(ALL_KEYS)
         self._unpublished = {}
 
     def publish(self) -> None:
         """Show readers the keys that moved since `begin_unpublished`."""
-        hidden, self._unpublished = self._unpublished or {}, None
+        self._unsettled += (self._unpublished or {}).items()
+        self._unpublished = None
         self.attachments += 1
-        for lease_id, moved in hidden.items():
-            lease = self._leases.get(lease_id)
-            if lease is None:
-                continue
-            keys = lease.keys = lease.keys or {}
-            for key in moved:
-                if self._lease_of.get(key) == lease_id:
-                    keys[key] = None
-                else:
-                    keys.pop(key, None)
+
+    def settle(self, limit: int) -> bool:
+        """Move up to `limit` published keys to their leases.  Returns whether more are left.
+
+        A large write moves too many keys for one step, so its caller does this in slices.  A reader
+        that comes earlier does the rest at once.
+        """
+        while self._unsettled and limit:
+            lease_id, moved = self._unsettled[-1]
+            some = [moved.popitem()[0] for _ in range(min(limit, len(moved)))]
+            limit -= len(some)
+            if not moved:
+                self._unsettled.pop()
+            if lease := self._leases.get(lease_id):
+                keys = lease.keys = lease.keys or {}
+                for key in some:
+                    if self._lease_of.get(key) == lease_id:
+                        keys[key] = None
+                    else:
+                        keys.pop(key, None)
+        return bool(self._unsettled)
 
     # -- Readers
 
@@ -250,6 +268,8 @@ class LeaseTable:
         lease = self._leases.get(lease_id)
         if lease is None:
             raise LeaseNotFound
+        if self._unsettled and self._unpublished is None:
+            self.settle(ALL_KEYS)
         return lease.keys or ()
 
     def take_changes(self) -> LeaseChanges | None:

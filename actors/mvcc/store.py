@@ -21,8 +21,9 @@ Transactions are in `txn.py`, which calls the methods of this store.
 Source: etcd server/storage/mvcc/kvstore.go, kvstore_txn.go.
 """
 
-from collections.abc import Callable, Iterable, Sequence
+from collections.abc import Callable, Iterable
 from dataclasses import dataclass, field
+from itertools import batched
 from typing import NamedTuple, Protocol
 
 from trioetcd.actors.backend.backend import Backend
@@ -61,12 +62,13 @@ from trioetcd.actors.mvcc.rows import (
     tombstone_key,
 )
 from trioetcd.actors.mvcc.step_limits import (
+    DISTRIBUTED_ITEMS,
     SLICE_BYTES,
     NeedsIncrementalRun,
     Slices,
     StepLimitExceeded,
+    merge_in_slices,
     run_to_end,
-    sort_in_slices,
 )
 from trioetcd.actors.mvcc.verified_scan import VerifiedScan
 from trioetcd.wire.errors import Compacted, FutureRevision, KeyNotFound, LeaseNotFound
@@ -221,10 +223,14 @@ class Store:
         self._delete_if_alive(sorted(keys))
         self.end_revision()
 
-    def delete_keys_incrementally(self, keys: Sequence[bytes]) -> Slices[None]:
+    def delete_keys_incrementally(self, keys: Iterable[bytes]) -> Slices[None]:
         """Like `delete_keys`, in slices.  The caller then calls `publish`."""
         self.begin_unpublished()
-        for sorted_keys in sort_in_slices(keys, keys):
+        runs = []
+        for some in batched(keys, DISTRIBUTED_ITEMS, strict=False):
+            runs.append(sorted(some))
+            yield
+        for sorted_keys in merge_in_slices(runs):
             yield
             for start in range(0, len(sorted_keys), DELETED_KEYS):
                 self._delete_if_alive(sorted_keys[start : start + DELETED_KEYS])

@@ -249,3 +249,24 @@ def test_grants_and_revocations_are_counted_and_ttls_by_powers_of_two(table):
     assert table.ttl_total == 2 + 3 + 4 + 5 + (1 << 24) + 1 + MAX_TTL
     counts = {bucket: count for bucket, count in enumerate(table.ttl_counts) if count}
     assert counts == {1: 1, 2: 2, 3: 1, 23: 1, 24: 2}
+
+
+@pytest.mark.parametrize("slices", [0, 1, 9])
+def test_published_keys_are_right_however_many_have_been_settled(table, slices: int):
+    keys = [b"%d" % number for number in range(6)]
+    for lease in (7, 8, 9):
+        table.grant(lease, 10)
+    for key in keys:
+        table.attach(7, key)
+    table.attach(9, b"revoked")
+    table.begin_unpublished()
+    for key in keys[:4]:
+        table.attach(8, key)
+    table.detach(9, b"revoked")
+    table.remove(9)
+    assert (table.keys_of(7), table.keys_of(8)) == (keys, [])
+    table.publish()
+    assert [table.settle(2) for _ in range(slices)] == ([True] * 4 + [False] * 5)[:slices]
+    table.grant(9, 10)
+    table.attach(7, keys[0])
+    assert [table.keys_of(lease) for lease in (7, 8, 9)] == [[keys[0], *keys[4:]], keys[1:4], []]
