@@ -1,6 +1,6 @@
 """Measure trioetcd against Go etcd.
 
-See `--help`, also after realistic, counts, sweep, fleet, clients, sizes, startup or report.
+See `--help`, also after realistic, counts, sweep, fleet, clients, bulk, sizes, startup or report.
 """
 
 import sys
@@ -8,7 +8,7 @@ from pathlib import Path
 
 sys.path.insert(0, str(Path(__file__).resolve().parent.parent))
 
-from scripts.bench import compare, fleet, report, startup, sweep
+from scripts.bench import bulk, compare, fleet, report, startup, sweep
 from scripts.bench.clients import compare as clients
 from scripts.bench.realistic import compare as realistic
 from scripts.bench.realistic import counts
@@ -25,6 +25,8 @@ if __name__ == "__main__":
         fleet.main(sys.argv[2:])
     elif sys.argv[1:2] == ["clients"]:
         clients.main(sys.argv[2:])
+    elif sys.argv[1:2] == ["bulk"]:
+        bulk.main(sys.argv[2:])
     elif sys.argv[1:2] == ["sizes"]:
         sizes.main(sys.argv[2:])
     elif sys.argv[1:2] == ["startup"]:

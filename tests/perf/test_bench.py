@@ -6,6 +6,7 @@ from pathlib import Path
 
 import pytest
 
+from scripts.bench import bulk
 from scripts.bench.compare import main, parse_arguments, ratios_to_go, ratios_to_plain
 from scripts.bench.servers import PLAIN, Server, commands, compared
 
@@ -78,4 +79,13 @@ def test_snapshots_are_saved_and_restored_by_each_server(
     main()
     _, *rows = [row.split() for row in capsys.readouterr().out.splitlines()]
     assert [row[:3] for row in rows] == [["save", "s", "go-3.4.23"], ["restore", "s", "go-3.4.23"]]
+    assert all(float(row[-1].removesuffix("x")) > 0 for row in rows)
+
+
+@pytest.mark.realtime
+def test_chosen_bulk_jobs_run_on_each_server(capsys: pytest.CaptureFixture[str], tmp_path: Path):
+    jobs = ["replay", "list-past", "snapshot", "compact-deleted", "revoke"]
+    bulk.main([*jobs, "--keys=200", "--only=go-3.4.23,trioetcd", f"--directory={tmp_path}"])
+    _, _, *rows = [row.split() for row in capsys.readouterr().out.splitlines()]
+    assert [row[:3] for row in rows] == [[job, "200", "go-3.4.23"] for job in jobs]
     assert all(float(row[-1].removesuffix("x")) > 0 for row in rows)
