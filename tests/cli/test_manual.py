@@ -186,6 +186,13 @@ def test_words_that_match_nothing_lead_to_the_list(capsys, word):
         ("curl watch prefix", 'compatibility "The JSON API"'),
         ("address already in use", 'troubleshooting "A member does not start"'),
         ("holds the file lock", 'troubleshooting "A member does not start"'),
+        ("container runs as root", 'deployment "Which user the member runs as"'),
+        ("negative serial number", 'differences "Which certificates each server accepts"'),
+        ("snapshot read too slowly", 'limits "Concurrent and slow snapshots"'),
+        ("log lines are missing", 'metrics "Sampling and dropped log lines"'),
+        ("is a lock reentrant", 'library "Locks"'),
+        ("ImportError after chroot", 'library "Imports after chroot"'),
+        ("helm chart twice as a subchart", 'deployment "As a subchart"'),
     ],
 )
 def test_a_common_question_finds_its_answer_among_the_first_hits(capsys, question, section):

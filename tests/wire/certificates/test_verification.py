@@ -33,7 +33,7 @@ def test_the_certificate_table_holds_and_only_what_etcd_36_rejects_is_deprecated
 
 
 def test_the_docs_list_every_case_that_differs_from_a_release():
-    page = (ROOT / "docs" / "internals" / "rare-cases.md").read_text()
+    page = (ROOT / "docs" / "reference" / "differences.md").read_text()
 
     def cell(as_client: bool, as_server: bool) -> str:
         return ("rejected", "client only", "accepted")[as_client + as_server]
