@@ -91,6 +91,20 @@ def test_every_option_is_known_to_its_script(page: str):
             assert [option for option in _OPTION.findall(code) if option not in text] == []
 
 
+def test_the_table_of_folders_is_complete():
+    """Each folder directly below one of these has a row, or its subfolders have."""
+    parents = {"wire", "actors", "trioetcd", "trioetcd/server", "trioetcd/cli"}
+    folders = {
+        folder.as_posix()
+        for path in sources(*PACKAGES)
+        for folder in path.parents
+        if folder.parent.as_posix() in parents
+    }
+    first_cells = _TERM.findall((ROOT / "ARCHITECTURE.md").read_text(encoding="utf-8"))
+    assert len(folders) > 30
+    assert folders - parents - set(_CODE.findall(" ".join(first_cells))) == set()
+
+
 def terms() -> list[str]:
     """Of the glossary."""
     glossary = (ROOT / "docs/internals/glossary.md").read_text(encoding="utf-8")
