@@ -14,7 +14,7 @@ import pytest
 
 from tests.architecture.source import PACKAGES, ROOT, nodes_of, sources
 from tests.docs.machines import OUTER, blocks
-from tests.docs.year import INSTALL, PAGES, PROCEDURES, year
+from tests.docs.year import INSTALL, PAGES, PROCEDURES, UPDATE, year
 from tests.polling import assert_in_time
 from tests.prerequisites import missing, require_program
 from trioetcd.wire import errors
@@ -37,6 +37,7 @@ SESSIONS = {
         "security.md#Add users",
         "security.md#With curl",
         f"{PAGES}/without_backup.md",
+        UPDATE,
         "backup.md#Back up continuously",
         f"{PAGES}/new_machines.md#All",
         "backup.md#Rebuild on new machines",
@@ -46,6 +47,7 @@ SESSIONS = {
         "backup.md#Read one key of a snapshot",
         "backup.md#A snapshot every hour",
         "security.md#Change the root password",
+        UPDATE,
         "backup.md#Restore a snapshot",
         "install.md#Move a data directory",
     ),
@@ -60,7 +62,7 @@ SESSIONS = {
         f"{BY_HAND}#Renewed certificates",
         f"{PAGES}/application.md",
     ),
-    "second_runs": (*INSTALL, "install.md#Change a setting", f"{PAGES}/second_runs.md"),
+    "second_runs": (*INSTALL, f"{PAGES}/second_runs.md"),
     "year": year(seed=1),
     "clones": (
         *INSTALL,

@@ -13,6 +13,7 @@ from tests.architecture.source import ROOT
 from tests.docs import machines
 
 ADD, REMOVE = "members.md#Add a member", "members.md#Remove a member"
+UPDATE = "install.md#Change a setting#Update the machines"
 PAGES = "../../tests/docs/pages"
 NEW_MACHINE = "members.md#Replace a member#On a new machine"
 # These name the machines of a cluster of three.
@@ -62,6 +63,8 @@ def year(seed: int, rounds: int = 1) -> tuple[str, ...]:
         if procedure == NEW_MACHINE:
             order.append(f"{PAGES}/new_machines.md#infra3")
         order.append(procedure)
+        if procedure.endswith(("root password", "Renew certificates")):
+            order.append(UPDATE)
         has_fourth = has_fourth or procedure == ADD
     return (*order, *LAST)
 

@@ -95,6 +95,8 @@ def _check_failed_start(machine: Machine) -> None:
 def _replace_secrets(machines: Sequence[Machine], patroni: Patroni) -> None:
     first = machines[0]
     manual.follow("security.md", "Renew certificates", machines)
+    first.shell("cd /root/prod; trioetcd util certs renew root infra1 infra2 infra3")
+    manual.follow("install.md", "Change a setting#Update the machines", machines)
     first.shell("cd /root/prod; trioetcd util certs renew patroni")
     patroni.restart_with("certs")
     folders = iter(("certs", "new/certs", "certs"))
@@ -105,7 +107,7 @@ def _replace_secrets(machines: Sequence[Machine], patroni: Patroni) -> None:
 
     manual.follow("security.md", "Replace the CA", machines, restart_applications)
     manual.follow("security.md", "Change the root password", machines)
-    manual.follow("install.md", "Change a setting", machines)
+    manual.follow("install.md", "Change a setting#Update the machines", machines)
     first.shell("systemctl start trioetcd-backup")
 
 
