@@ -266,6 +266,7 @@ class LogIncomplete(MemberDamaged):
 class OtherHistory(MemberDamaged):
     """The member was bootstrapped or restored separately from its peers, and serves no calls."""
 
+    # Other messages say "lineage", but released clients recognize this refusal by its text.
     text = "etcdserver: the data of this member have another history than those of its peers"
 
 

@@ -258,7 +258,7 @@ class ArchiveAccess:
             )
         except OSError as error:
             self.log.warning(
-                "failed to record the backup history on this member's disk", error=str(error)
+                "failed to record the backup timeline on this member's disk", error=str(error)
             )
 
     def failed(self, activity: str, error: Exception) -> None:

@@ -119,10 +119,10 @@ class Archive:
         if not history.key_id:
             return None
         if self.key is None:
-            raise BackupError(f"history {history.id} is encrypted: give --backup-key-file")
+            raise BackupError(f"timeline {history.id} is encrypted: give --backup-key-file")
         if self.key.id != history.key_id:
             raise BackupError(
-                f"wrong key: history {history.id} is encrypted with key {history.key_id}, and the "
+                f"wrong key: timeline {history.id} is encrypted with key {history.key_id}, and the "
                 f"key file has key {self.key.id}"
             )
         return self.key
@@ -207,7 +207,7 @@ def _no_backup_at(url: str) -> BackupError:
     message = f"{url} has no backup"
     _, _, folder = url.rpartition("/")
     if parse_history(folder) is not None:
-        message += ", but is one history within an archive: specify its parent folder"
+        message += ", but is one timeline within an archive: specify its parent folder"
     return BackupError(message)
 
 

@@ -306,7 +306,7 @@ class ArchiveWriter:
             self._start_upload(snapshot, opened)
         log = self._access.log.bind(history=history.id, revision=end.revision)
         if head == ORIGIN:
-            log.info("beginning a new backup history")
+            log.info("beginning a new backup timeline")
         else:
             self._status.gaps += 1
             log.warning(

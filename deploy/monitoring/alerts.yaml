@@ -95,10 +95,10 @@ groups:
         labels: {severity: critical}
         annotations:
           summary: "members were bootstrapped or restored separately, and reject each other"
-          remedy: "keep the data of all members; trioetcd ctl doctor shows their origins"
-          manual: "trioetcd manual copies 'Two histories'"
+          remedy: "keep the data of all members; trioetcd ctl doctor shows their lineages"
+          manual: "trioetcd manual copies 'Two lineages'"
 
-      # Two histories refuse each other, so a side without a leader is no witness against the other.
+      # Two lineages refuse each other, so a side without a leader is no witness against the other.
       - alert: EtcdRefusedPeer
         expr: |
           max by (urls, rule) (
@@ -163,7 +163,7 @@ groups:
           manual: "trioetcd manual capacity 'A slow disk'"
 
       # The others' index is from a while ago, because members are not scraped at the same moment.
-      # Only logs of the same origin are compared.  etcd reports none, so a cluster with members of
+      # Only logs of the same lineage are compared.  etcd reports none, so a cluster with members of
       # etcd is one group, and a machine that has no leader or no peers is compared with nothing.
       - alert: EtcdMemberStuck
         expr: |

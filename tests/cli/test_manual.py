@@ -186,6 +186,8 @@ def test_words_that_match_nothing_lead_to_the_list(capsys, word):
         ("curl watch prefix", 'compatibility "The JSON API"'),
         ("address already in use", 'troubleshooting "A member does not start"'),
         ("holds the file lock", 'troubleshooting "A member does not start"'),
+        ("copies Two histories", 'copies "Two lineages"'),  # as the alerts of 0.12.0 name it
+        ("members have different histories", 'copies "Two lineages"'),
         ("container runs as root", 'deployment "Which user the member runs as"'),
         ("negative serial number", 'differences "Which certificates each server accepts"'),
         ("snapshot read too slowly", 'limits "Concurrent and slow snapshots"'),

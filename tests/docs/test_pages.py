@@ -77,10 +77,9 @@ def test_every_use_of_base64_removes_its_line_breaks():
 
 
 def test_the_manual_uses_history_only_for_the_versions_of_keys():
-    """An archive has timelines, and a cluster a lineage.  Messages and flags say `history`."""
+    """An archive has timelines, and a cluster a lineage.  Only flags and the like differ."""
     for page in {ROOT / "README.md", *ROOT.glob("docs/**/*.md")} - {*ROOT.glob("docs/internals/*")}:
         prose = re.sub(r"(?s)```.*?```|`.*?`|\]\(.*?\)|<a .*?>|“.*?”", "", page.read_text())
-        prose = prose.replace("Two histories", "")  # the messages of all releases name this heading
         assert re.findall(r"(?i)histories|(?:one|other|new|same|this) history", prose) == [], page
 
 

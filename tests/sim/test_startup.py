@@ -274,7 +274,7 @@ def test_reinstalled_members_that_have_bootstrapped_yield_to_a_forced_survivor()
         lost[0].boot()
         assert await outcome(lost[1]) == await outcome(lost[0]) == ""
         cluster.network.heal()
-        await until(lambda: all("another history" in refusal(member) for member in lost))
+        await until(lambda: all("another lineage" in refusal(member) for member in lost))
         await trio.sleep(20)
         assert all(map(refusal, lost))
         assert await keys_at(cluster, survivor) == KEYS.keys()
@@ -333,7 +333,7 @@ def test_recovery_does_not_undo_a_restore_of_one_member_after_the_other(members)
         for number, member in enumerate(cluster.members, 1):
             await restore_member(member, snapshot)
             assert await outcome(member) == ""
-            assert ("another history" in refusal(member)) == (2 * number < members)
+            assert ("another lineage" in refusal(member)) == (2 * number < members)
         await until(lambda: not any(map(refusal, cluster.members)))
         for member in cluster.members:
             assert (await keys_at(cluster, member), healings(member)) == (KEYS.keys(), 0)

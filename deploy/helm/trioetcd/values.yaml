@@ -68,7 +68,7 @@ restore:
   existingClaim: ""
   at: "" # A time, such as "2026-01-02T03:04:05Z".  By default, the latest state is restored.
   revision: 0 # A revision, instead of a time.
-  history: "" # One of several histories in the archive.
+  history: "" # One of several timelines in the archive.
   snapshot: "" # The path of a snapshot file within the claim, instead of an archive.
 
 # Only members may then reach the peer port.  The lists have the form of a NetworkPolicy's "from",

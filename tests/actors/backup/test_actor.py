@@ -379,7 +379,7 @@ def test_a_second_cluster_whose_log_has_moved_on_neither_removes_nor_hides_the_f
     world.executor.state = "unmounted"
     world.run(11, play, members=1, retention=SHORT_LOG, backup_retention=2.0)
     assert {path: path.read_bytes() for path in contents} == contents
-    with pytest.raises(CommandFailed, match="choose a history with --history"):
+    with pytest.raises(CommandFailed, match="choose a timeline with --history"):
         world.state_at(None)
 
 

@@ -300,7 +300,7 @@ def test_an_earlier_snapshot_replaces_a_damaged_one(run, world, restore):
         (["--at=1767355200"], "for Unix seconds, --at 2026-01-02T12:00:00Z"),
         (["--at="], "is not a time such as"),
         (["--at=1m-ago", "--revision=3"], "not both"),
-        (["--history=nope"], "there is no history 'nope'; the archive contains:"),
+        (["--history=nope"], "there is no timeline 'nope'; the archive contains:"),
         (["--history="], "it is empty"),
         (["--data-dir=x"], "give --data-dir to `snapshot restore`"),
         (["--output=/no/such/file"], "in an existing directory"),
@@ -388,9 +388,9 @@ async def test_a_restored_cluster_succeeds_the_original(run, world, restore, tmp
     assert (restore(), restore("--revision=7")) == (first + 1, 7)
     between = restore("--at=2024-01-01T00:00:00Z")
     assert f"after the archive's end, revision {LAST} (" in between
-    assert "the next history is" in between
+    assert "the next timeline is" in between
     done = run(*words, f"--data-dir={tmp_path}/again", "--revision=3", "--bump-revision=1000000000")
-    assert "using history" in done.err
+    assert "using timeline" in done.err
     assert (done.status, "raise --bump-revision" in done.err) == (1, True)
 
 
@@ -475,7 +475,7 @@ async def test_a_cluster_that_has_started_without_data_does_not_hide_the_backup(
         ("--revision=9",),
         (f"--at={format_time(world.archive.chains()[0].head.time)}",),
     ):
-        assert "choose a history with --history" in restore(*flags)
+        assert "choose a timeline with --history" in restore(*flags)
     assert restore(f"--history={first}") == LAST
     assert len(json.loads(run("backup", "list", world.directory, "-w=json").out)["histories"]) == 2
 
@@ -500,12 +500,12 @@ async def test_a_cluster_from_another_source_is_no_successor(run, world, restore
     bump = ("--bump-revision=1000000000", "--mark-compacted")
     run("snapshot", "restore", snapshot, f"--data-dir={data}", *bump)
     await archived(NodeSettings(data_dir=data, backup_to=world.directory))
-    assert "choose a history with --history" in restore()
+    assert "choose a timeline with --history" in restore()
     verify = ("backup", "verify", world.directory, "--max-age=1h")
     assert f"--retired {old} to skip" in run(*verify).err
     assert run(*verify, f"--retired={old}").status == 0
     new = world.archive.chains()[-1].history.id
-    assert "every history" in run(*verify, f"--retired={old},{new}").err
+    assert "every timeline" in run(*verify, f"--retired={old},{new}").err
 
 
 @pytest.mark.slow
@@ -517,7 +517,7 @@ async def test_the_first_moment_of_a_restored_cluster_is_restored(run, world, re
     times = next(world.archive.headers(new.history, new.logs_and_gaps[0])).times
     moment = datetime.fromtimestamp(times.taken + times.settings[-1].offset - 1e-5, UTC)
     assert restore(f"--at={moment.isoformat()}") in (first, first + 1)
-    assert "the previous history is" in restore(f"--at={format_time(new.start.time - 9)}")
+    assert "the previous timeline is" in restore(f"--at={format_time(new.start.time - 9)}")
     assert run("backup", "verify", world.directory, "--max-age=1h").status == 0
 
 

@@ -272,7 +272,7 @@ def test_a_lone_founder_without_its_volume_serves_nothing_once_an_old_peer_has_c
         founder.boot()
         await until(lambda: founder.node)
         cluster.network.heal()
-        await until(lambda: "another history" in refusal(founder))
+        await until(lambda: "another lineage" in refusal(founder))
         await trio.sleep(30)
         assert refusal(founder)
         await damage(late)
@@ -358,7 +358,7 @@ def test_two_lost_volumes_found_a_history_that_the_survivor_stays_out_of(is_upgr
             for number in range(100):
                 await client.put(f"new/{number}", "1")
             survivor.boot()
-            await until(lambda: "another history" in refusal(survivor))
+            await until(lambda: "another lineage" in refusal(survivor))
             await client.put("new/last", "1")
             assert await client.count_prefix("k/") == 0
         async with library(cluster, survivor) as client:

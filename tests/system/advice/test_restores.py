@@ -239,7 +239,7 @@ async def test_a_member_is_restored_after_the_others_have_started(tmp_path, choi
             late.flags = [f"--join=http://{early[0].address}", "--replace"]
             await operator.serve(late)
         else:
-            assert "new --initial-cluster-token, which gives up the writes of that history" in said
+            assert "new --initial-cluster-token, which gives up the writes of that timeline" in said
             await operator.cluster.stop()
             operator.give_up_writes_after(revision)
             operator.move_away(*map(data_of, early))

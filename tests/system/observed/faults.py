@@ -183,7 +183,7 @@ async def stopped_backup(site: Site) -> AsyncIterator[None]:
 
 _HUNG = hung_disk, "has a disk that hangs", "DiskStalled"
 _APART = "knows of no leader|does not serve|cannot reach", "NoLeader|Unreachable"
-_HISTORIES = "different histories"
+_HISTORIES = "different lineages"
 _EXPIRED = "expired", "CertificateExpiring", Needs.TLS
 FAULTS = {
     "hung disk": Fault(*_HUNG, Needs.VOLUME),

@@ -22,7 +22,7 @@ from trioetcd.wire.net.network import Address, RealNetwork
 # What is true of a busy machine, whose disk other tests fill too.
 INCIDENTAL = re.compile(
     "the disk is slow|high latency|stalled, mostly while (?!reading long)|CPU limit"
-    "|leader change often|histories were not compared"
+    "|leader change often|lineages were not compared"
     "|Etcd(Slow|LongSteps|ManyLeaderChanges|DiskFillingUp)"
 )
 MINUTES = {"m": 1, "h": 60, "d": 24 * 60}

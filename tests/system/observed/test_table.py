@@ -27,7 +27,7 @@ ROLES = ("leader", "follower")
 
 def blames_only_victim(complaint: Complaint) -> bool:
     """A failing connection has two ends, of which one has to be the victim."""
-    if re.search("different histories|TwoHistories", complaint.headline):  # the operator chooses
+    if re.search("different lineages|TwoHistories", complaint.headline):  # the operator chooses
         return True
     named = set(re.findall(r"\bm\d\b", complaint.headline))
     if " cannot reach " in complaint.headline:

@@ -63,7 +63,7 @@ def restored(request: PointRequest, note: Note, progress: Progress) -> Iterator[
             check_clock(archive, chains, request.members_agree, partial(note, waiting))
         chain = _selected(chains, request.history or request.cluster, point, note)
         if archive.key_of(chain.history) is None and archive.key is not None:
-            note(f"history {chain.history.id} is not encrypted; the key file is not used")
+            note(f"timeline {chain.history.id} is not encrypted; the key file is not used")
         with restored_at(archive, chain, chains, point, progress, note_wait) as found:
             for bypassed in found.bypassed:
                 note(f"{bypassed}; an earlier snapshot was used")
@@ -103,7 +103,7 @@ def _point(moment: Moment) -> Point:
 def _selected(chains: list[Chain], wanted: WantedHistory, point: Point, note: Note) -> Chain:
     chain = select_history(chains, wanted, point)
     if len(chains) > 1:
-        note(f"using history {summary(chain)}, one of {len(chains)}; see --history")
+        note(f"using timeline {summary(chain)}, one of {len(chains)}; see --history")
     return chain
 
 

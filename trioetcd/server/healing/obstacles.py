@@ -86,7 +86,7 @@ def missing_for_election(
         if isinstance(response, EtcdError):
             absent += [] if _runs_etcd(response) else [f"{peer:x} ({response})"]
         elif peer not in standings:
-            absent.append(f"{peer:x} (it has another history)")
+            absent.append(f"{peer:x} (it has another lineage)")
         elif response.abstains or response.is_copy:
             absent.append(f"{peer:x} (it abstains, too)")
     if absent:

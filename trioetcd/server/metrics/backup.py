@@ -54,7 +54,7 @@ def _leading(status: BackupStatus, now: float) -> Iterator[Family]:
         "Difference between the leader's clock and the times that the destination gives its files.",
         round(status.clock_difference, 3),
     )
-    yield gauge(f"{NAME}_history_seconds", "For how long the leader writes to its history.").add(
+    yield gauge(f"{NAME}_history_seconds", "For how long the leader writes to its timeline.").add(
         round(now - status.history_since, 3), history=status.history.id
     )
 
@@ -67,7 +67,7 @@ def _following(status: BackupStatus, now: float) -> Iterator[Family]:
         "Time since this follower listed the destination.",
         round(now - status.listed_at, 3),
     )
-    listed = gauge(f"{NAME}_listed_history", "This cluster's histories in that listing; 1 each.")
+    listed = gauge(f"{NAME}_listed_history", "This cluster's timelines in that listing; 1 each.")
     for history in status.listed:
         listed.add(1, history=history.id)
     yield listed

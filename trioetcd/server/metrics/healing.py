@@ -25,11 +25,11 @@ def families(
     yield counter("trioetcd_log_healings_total", "Incomplete logs replaced.", healer.healings)
     saved = given_up.count()
     yield gauge("trioetcd_given_up_snapshots", "Saved copies of data that were replaced.", saved)
-    origin, own = gauge("trioetcd_origin_info", "The origin of the history, if known."), origins.own
+    origin, own = gauge("trioetcd_origin_info", "The ID of the lineage, if known."), origins.own
     if own.is_settled and own.first:
         origin.add(1, origin=str(own))
     yield origin
-    foreign = gauge("trioetcd_foreign_member", "Members with another history; 1 each.")
+    foreign = gauge("trioetcd_foreign_member", "Members with another lineage; 1 each.")
     for member, verdict in sorted(clients.rivals.items()):
         if verdict.rule != "outgrown":
             foreign.add(1, id=f"{member:x}")

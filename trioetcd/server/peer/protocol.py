@@ -196,6 +196,7 @@ class RemovedWithoutLeader(Refused):
 class ForeignHistory(Refused):
     """The caller's data were bootstrapped or restored apart from this member's."""
 
+    # Other messages say "lineage", but released members recognize this refusal by its text.
     text = "the data of the two members have different histories"
 
     def __init__(self) -> None:

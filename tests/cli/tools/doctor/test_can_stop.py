@@ -39,7 +39,7 @@ UNFIT = {
     "knows of no leader": voter(3, leader=0),
     "data directory is deleted": voter(3, "trioetcd_disk_check_failed 1"),
     "follows another leader": voter(3, leader=3),
-    "has another history": replace(down(3), error=error_text(OtherHistory())),
+    "has another lineage": replace(down(3), error=error_text(OtherHistory())),
     "name all members": replace(voter(3), has_committed=False, commit_error=OTHER_MEMBER),
     "has not applied": replace(voter(3), has_committed=False, commit_error=TIMED_OUT),
     "denied": replace(voter(3), has_committed=False, commit_error="permission denied"),

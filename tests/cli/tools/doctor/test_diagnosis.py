@@ -479,8 +479,8 @@ def test_a_member_that_abstains_is_named_and_keeps_its_data():
 def test_no_member_is_to_be_removed_while_there_are_two_histories(survivor):
     refusing = member(2, GOOD + 'trioetcd_foreign_member{id="3"} 1')
     found = said_of(cluster(refusing, survivor))
-    assert "CRITICAL members have different histories" in found
-    assert "m2: origin a1, revision 0, refuses 3" in found
+    assert "CRITICAL members have different lineages" in found
+    assert "m2: lineage a1, revision 0, refuses 3" in found
     assert not re.search("member remove|--replace|empty data directory", found)
 
 
@@ -503,13 +503,13 @@ def test_a_refused_machine_gets_one_finding_with_its_address(rule: str):
 def test_a_listed_member_with_another_history_is_not_called_a_stray_machine():
     metrics = GOOD + refusing("other-history", "3") + 'trioetcd_foreign_member{id="3"} 1'
     [finding] = histories.findings(cluster(member(2, metrics), member(3)))
-    assert "different histories" in finding.what
+    assert "different lineages" in finding.what
 
 
 def test_a_member_of_unknown_origin_with_other_data_may_have_the_only_older_ones():
     found = said_of(cluster(replace(member(3, GOOD.replace(ORIGIN, "")), hash=KeysHash(5, 500, 3))))
     assert "only this member has the old data" in found
-    assert "m3 reported no origin" in found
+    assert "m3 reported no lineage" in found
     assert not re.search("member remove|--replace", found)
 
 

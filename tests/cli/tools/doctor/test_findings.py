@@ -47,7 +47,7 @@ def test_findings_of_other_severities_or_words_stay_apart():
     [
         ["", "trioetcd ctl reclaim", ""],
         ["stop it, and wait"],
-        ["see ", "trioetcd manual copies 'Two histories'", ", and wait"],
+        ["see ", "trioetcd manual copies 'Two lineages'", ", and wait"],
         ["delete some (", "trioetcd ctl del PREFIX --prefix", "), or wait"],
         ["first: ", "trioetcd util certs init", ", then: ", "trioetcd ctl defrag", "; done"],
         [

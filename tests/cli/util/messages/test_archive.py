@@ -25,12 +25,12 @@ def test_each_kind_of_error_is_explained(world):
         errors.NoSuchHistory("typo", [chain]): f"contains:\n  {chain.history.id} of cluster",
         errors.ForeignArchive(26, [chain], has_same_id=False): "(this cluster is 1a)",
         errors.ForeignArchive(26, [chain], has_same_id=True): "another cluster with the same id",
-        errors.SeveralClusters([chain]): "choose a history with --history",
+        errors.SeveralClusters([chain]): "choose a timeline with --history",
         errors.WrongClock(chain): "instead of a duration",
         errors.BeforeStart(0, chain, chain.start, None): "revision 0 is before the archive's start",
-        errors.InGap(time, chain, chain.start, chain.head, chain): "; the previous history is",
+        errors.InGap(time, chain, chain.start, chain.head, chain): "; the previous timeline is",
         errors.RevisionAfterEnd(9, chain): "revision 9 is after the archive's end, revision 3",
-        errors.TimeAfterEnd(time, before, chain): "changed since; the next history is",
+        errors.TimeAfterEnd(time, before, chain): "changed since; the next timeline is",
         errors.UnrecordedTime(time, before, after): (
             "between revision 5 (1970-01-01T00:00:00Z) and revision 6 (1970-01-01T00:02:00Z)"
         ),
@@ -39,7 +39,7 @@ def test_each_kind_of_error_is_explained(world):
         errors.UntimedChange("leases", 5): "the keys were at revision 5",
         errors.JumpTooSmall(restored=5, newest=12): "raise --bump-revision above 7",
         errors.ClockBeforeEnd(chain): "is before the archive's end, revision 3",
-        errors.AlreadyRestored(chain): f"and wrote history {chain.history.id}",
+        errors.AlreadyRestored(chain): f"and wrote timeline {chain.history.id}",
     }
     assert set(map(type, expected)) == set(errors.ArchiveError.__subclasses__())
     for error, words in expected.items():

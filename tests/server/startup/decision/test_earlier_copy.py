@@ -87,7 +87,7 @@ def test_a_bare_majority_with_the_latest_log_runs_whichever_member_decides_first
         (replace(report(3), check=None, standing=None), "m3 (it has not reported its log)"),
         (report(3, token=7, last_entry=(3, 21)), "m3 has the latest writes"),
         (report(3, voters=0), "m3 (its database is damaged"),
-        (report(3, origin=ORIGIN._replace(first=43)), "m3 (it has another history)"),
+        (report(3, origin=ORIGIN._replace(first=43)), "m3 (it has another lineage)"),
         (report(3, voters=4), "m3 (it lists other voters)"),
     ],
 )

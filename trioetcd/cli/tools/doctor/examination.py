@@ -198,7 +198,7 @@ def _headline(facts: ClusterFacts) -> str:
     foreign = sorted(
         name_of(one) for one in facts.members if cause_of(one.error) is Cause.OTHER_HISTORY
     )
-    return f"{line}; another history is at {', '.join(foreign)}" if foreign else line
+    return f"{line}; another lineage is at {', '.join(foreign)}" if foreign else line
 
 
 def _in_words(facts: ClusterFacts, found: list[Finding], shell: Shell, colours: Colours) -> str:

@@ -18,7 +18,7 @@ CHOOSE_A_HISTORY = (
     "# keep the data of every member, and remove none: the old data may exist only once",
     "# a member that is not listed here is shown if --endpoints names it",
     "# to see what a member holds, stop it and run: trioetcd util salvage DATA_DIR --output FILE",
-    "# then choose a history; see trioetcd manual copies 'Two histories'",
+    "# then choose a lineage; see trioetcd manual copies 'Two lineages'",
 )
 _WAIT = (
     "# start all other members; its log and /health name the members that it waits for",
@@ -50,15 +50,15 @@ def findings(facts: ClusterFacts) -> Iterator[Finding]:
     if have_split(facts):
         if _is_split_by_strays(facts):
             return
-        what = "members have different histories: they were bootstrapped or restored separately"
+        what = "members have different lineages: they were bootstrapped or restored separately"
         yield Finding(Severity.CRITICAL, what, _evidence(facts), CHOOSE_A_HISTORY)
         return
     unknown = [name_of(one) for one, _ in answering_members(facts) if not one.origin]
     if unknown and _origins(facts):
         yield Finding(
             Severity.ADVICE,
-            "the members' histories were not compared",
-            f"{', '.join(unknown)} reported no origin; etcd has none",
+            "the members' lineages were not compared",
+            f"{', '.join(unknown)} reported no lineage, as etcd never does",
         )
 
 
@@ -127,5 +127,5 @@ def _evidence(facts: ClusterFacts) -> str:
             foreign = " and ".join(one.foreign_members)
             refused = f", refuses {foreign}" if foreign else ""
             origin = one.origin or "unknown"
-            parts.append(f"{name_of(one)}: origin {origin}, revision {revision:.0f}{refused}")
+            parts.append(f"{name_of(one)}: lineage {origin}, revision {revision:.0f}{refused}")
     return "; ".join(parts) or OtherHistory.text

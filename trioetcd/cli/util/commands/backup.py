@@ -93,7 +93,7 @@ def run_list(invocation: Invocation) -> None:
     if invocation.format == "json":
         invocation.print(json.dumps({"histories": histories}) + "\n")
     elif invocation.format == "table":
-        columns = ("history", "state", "from revision", "to revision", "from", "to")
+        columns = ("timeline", "state", "from revision", "to revision", "from", "to")
         rows = [[one["id"], *_cells(span)] for one in histories for span in one["spans"]]
         invocation.print(Table(columns, rows).draw())
     else:
@@ -141,7 +141,7 @@ def _cells(span: dict[str, Any]) -> list[str]:
 def _lines(history: dict[str, Any]) -> Iterator[str]:
     key = f", encrypted with key {history['keyId']}" if history["keyId"] else ""
     yield (
-        f"history {history['id']} of cluster {history['clusterId']}: {history['files']} files, "
+        f"timeline {history['id']} of cluster {history['clusterId']}: {history['files']} files, "
         f"{show_size(history['bytes'])}{key}"
     )
     for span in history["spans"]:
@@ -168,7 +168,7 @@ def run_verify(invocation: Invocation) -> None:
         invocation.print(json.dumps({"ok": not faults, "histories": results}) + "\n")
     else:
         line = (
-            "history {id}: checked {snapshots} snapshots, {entries} entries and {hashes} hashes\n"
+            "timeline {id}: checked {snapshots} snapshots, {entries} entries and {hashes} hashes\n"
         )
         invocation.print("".join(line.format(**result) for result in results))
     if faults:
@@ -180,7 +180,7 @@ def run_verify(invocation: Invocation) -> None:
 def _stopped(chains: list[Chain], max_age: float, retired: tuple[str, ...]) -> dict[Chain, str]:
     live = [chain for chain in chains if {chain.history.id, chain.history.name}.isdisjoint(retired)]
     if not live:
-        raise CommandFailed("--retired names every history, so the archive has no active backup")
+        raise CommandFailed("--retired names every timeline, so the archive has no active backup")
     stopped = stopped_histories(chains, max_age) if max_age < math.inf else ()
     return {
         one.chain: describe_stopped(one, is_only_history=len(chains) == 1)
@@ -257,7 +257,7 @@ def run_restore(invocation: Invocation, amend: Callable[[Restored], None] = lamb
         record = partial(_record_ancestor, invocation.disk, found.chain.ancestor, progress)
         restore_file(invocation, replace(task, snapshot=file, bump_revision=bump), record)
     invocation.print(
-        f"restored revision {revision} of history {history} to {task.data_dir}, which begins at "
+        f"restored revision {revision} of timeline {history} to {task.data_dir}, which begins at "
         f"revision {revision + bump}\n"
     )
     if len(members) > 1:
@@ -269,7 +269,7 @@ def _record_ancestor(disk: Disk, ancestor: int | None, progress: StepProgress, w
         write_own_histories(disk, wal, set(), ancestor=ancestor)
     except OSError as error:
         progress.note(
-            "failed to record which history was restored, so later commands will need --history: "
+            "failed to record which timeline was restored, so later commands will need --history: "
             f"{error}"
         )
 
@@ -284,7 +284,7 @@ def _restore_to_file(invocation: Invocation, request: PointRequest) -> None:
     with closing(StepProgress()) as progress, restored(request, progress.note, progress) as found:
         found.save(disk, path, progress)
     history = found.chain.history.id
-    invocation.print(f"saved revision {found.revision} of history {history} at {path}\n")
+    invocation.print(f"saved revision {found.revision} of timeline {history} at {path}\n")
 
 
 def _moment(parsed: Parsed) -> Moment:

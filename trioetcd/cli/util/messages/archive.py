@@ -47,7 +47,7 @@ def describe(error: BackupError) -> str:
 def _describe_selection(error: BackupError) -> str | None:
     match error:
         case errors.NoSuchHistory(name, chains):
-            return f"there is no history {name!r}; the archive contains:{_listed(chains)}"
+            return f"there is no timeline {name!r}; the archive contains:{_listed(chains)}"
         case errors.ForeignArchive(cluster_id, chains, has_same_id):
             what = (
                 "none of the members that were contacted has written or read this archive, so it "
@@ -55,10 +55,10 @@ def _describe_selection(error: BackupError) -> str | None:
                 if has_same_id
                 else f"the archive belongs to another cluster (this cluster is {cluster_id:x})"
             )
-            return f"{what}; to use it anyway, name a history with --history:{_listed(chains)}"
+            return f"{what}; to use it anyway, name a timeline with --history:{_listed(chains)}"
         case errors.SeveralClusters(chains):
             return (
-                "several clusters have written to this archive; choose a history with --history:"
+                "several clusters have written to this archive; choose a timeline with --history:"
                 + _listed(chains)
             )
     return None
@@ -138,10 +138,10 @@ def _describe_jump(error: BackupError) -> str | None:
             )
         case errors.AlreadyRestored(chain):
             return (
-                "members with these names and this token were already restored, and wrote history "
+                "members with these names and this token were already restored, and wrote timeline "
                 f"{chain.history.id}: add this member to their cluster with --join and --replace, "
                 "or restore all members with a new --initial-cluster-token, which gives up the "
-                "writes of that history"
+                "writes of that timeline"
             )
     return None
 
@@ -158,7 +158,7 @@ def describe_promise(chain: Chain, broken: BrokenPromise) -> str:
             )
         case Gap(last, resumed):
             return (
-                f"history {chain.history.id} has a gap between {shown_end(chain, last)} and "
+                f"timeline {chain.history.id} has a gap between {shown_end(chain, last)} and "
                 f"{shown_position(chain, resumed)}; pass --since "
                 f"{format_time(time_of(chain, resumed))} to ignore the gap"
             )
@@ -170,7 +170,7 @@ def describe_promise(chain: Chain, broken: BrokenPromise) -> str:
 
 def describe_stopped(stopped: Stopped, *, is_only_history: bool) -> str:
     name = stopped.chain.history.id
-    end = f"history {name} ends at {shown_age(stopped.chain)}"
+    end = f"timeline {name} ends at {shown_age(stopped.chain)}"
     if not stopped.is_age_known:
         return f"{end}: --max-age cannot be checked"
     way_out = f"; if its cluster no longer exists, pass --retired {name} to skip this check"
@@ -219,4 +219,4 @@ def _listed(chains: list[Chain]) -> str:
 
 
 def _neighbour(which: str, chain: Chain | None) -> str:
-    return "" if chain is None else f"; the {which} history is {summary(chain)}"
+    return "" if chain is None else f"; the {which} timeline is {summary(chain)}"

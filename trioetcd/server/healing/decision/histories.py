@@ -46,7 +46,7 @@ from trioetcd.server.peer.protocol import (
 )
 
 _RIVAL = (
-    "refused a member whose data have another history: it was bootstrapped or restored "
+    "refused a member whose data have another lineage: it was bootstrapped or restored "
     "separately; keep the data of both, and run `trioetcd ctl doctor`"
 )
 _LEFTOVER = (
@@ -122,7 +122,7 @@ def supersedes(own: Own, older: Mapping[NodeID, Sequence[str]]) -> bool:
 
 def _why_successor_refuses(own: Own, witness: NodeID, urls: Sequence[str]) -> str:
     return (
-        f"its data have another history than those of {witness:x} at {','.join(urls)}: a member of "
+        f"its data have another lineage than those of {witness:x} at {','.join(urls)}: a member of "
         "the cluster in which this one ran before is still running, so this member refuses clients "
         f"while that cluster has a leader: {STOP_OTHER_SIDE}; {how_to_return(own)}"
         + (f"; {IF_FORCE_IS_GIVEN_UP}" if own.evidence.dropped_log else "")
@@ -132,7 +132,7 @@ def _why_successor_refuses(own: Own, witness: NodeID, urls: Sequence[str]) -> st
 def why_newer_history_refuses(own: Own, witness: NodeID, urls: Sequence[str]) -> str:
     """The message of a member that has bootstrapped again next to its real cluster."""
     return (
-        f"its data have another history than those of {witness:x} at {','.join(urls)}, in whose "
+        f"its data have another lineage than those of {witness:x} at {','.join(urls)}, in whose "
         "cluster it ran before it bootstrapped again, so this member refuses clients: "
         f"{how_to_return(own)}; {how_to_keep_own_data(own)}"
     )
@@ -199,9 +199,9 @@ def why_to_refuse_clients(own: Own, rivals: Mapping[NodeID, Verdict], *, is_led:
         return ""
     shown = ", ".join(f"{peer:x}" for peer in sorted(counted))
     return (
-        f"its data have another history than those of {shown}, because they were bootstrapped "
+        f"its data have another lineage than those of {shown}, because they were bootstrapped "
         "or restored separately; this member keeps its data, but refuses clients; it may have "
-        "the only copy, so run `trioetcd ctl doctor` and choose which history to keep"
+        "the only copy, so run `trioetcd ctl doctor` and choose which lineage to keep"
     )
 
 

@@ -37,7 +37,7 @@ def versions_of(
     `on_stretch` is called before each stretch that is read.  Raises BackupError.
     """
     if not chain.snapshots:
-        raise BackupError(f"history {chain.history.id} has no snapshot yet")
+        raise BackupError(f"timeline {chain.history.id} has no snapshot yet")
     found: dict[int, ArchivedVersion] = {}
     with open_replay(archive, chain, no_progress) as replay:
         for stretch in chain.stretches:

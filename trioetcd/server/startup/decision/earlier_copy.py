@@ -98,7 +98,7 @@ def _obstacle(peer: Member, disk: DiskState, survey: Survey) -> str:
         if view.responder != peer.id or theirs is None:
             continue
         if relation(disk.origin, theirs.origin) is Relation.FOREIGN:
-            return "it has another history"
+            return "it has another lineage"
         if not _has_log(theirs, disk) or {one.id for one in view.voters} == disk.voters:
             return ""
         return "it lists other voters" if view.voters else "its database is damaged; see its log"

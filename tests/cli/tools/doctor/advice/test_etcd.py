@@ -54,7 +54,7 @@ async def test_a_move_from_etcd_is_finished(tmp_path):
         reader = reader_of(cluster)
         await reader.expect(
             "the cluster is moving between etcd and trioetcd",
-            "histories were not compared",
+            "lineages were not compared",
             advice=["continue with the next member", "migrate check"],
         )
         checked = await reader.terminal.run(*reader.flags, "migrate", "check")

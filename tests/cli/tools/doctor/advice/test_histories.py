@@ -22,16 +22,16 @@ def test_one_of_two_histories_is_chosen(tmp_path):
         await operator.ctl("put key other")
         operator.start("m3")
         await trio.sleep(10)
-        await operator.expect("members have different histories")
+        await operator.expect("members have different lineages")
         assert "move its data" not in operator.advice
         operator.use("m1", "m2", "m3")
         await operator.expect(
-            "members have different histories: they were bootstrapped or restored separately",
+            "members have different lineages: they were bootstrapped or restored separately",
             advice=[
                 "and remove none",
                 "is shown if --endpoints names it",
                 "to see what a member holds",
-                "then choose a history",
+                "then choose a lineage",
             ],
         )
         await operator.stop("m3")
@@ -75,7 +75,7 @@ def test_an_old_machine_cannot_have_a_member_of_the_rebuilt_cluster_stopped():
         operator.ignored.add("an even number")
         await trio.sleep(10)
         await operator.expect(
-            "members have different histories",
+            "members have different lineages",
             "the machine at http://m3:2380 runs with data from another bootstrap or restore",
         )
         await operator.wipe("m3")
