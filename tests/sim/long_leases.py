@@ -210,7 +210,7 @@ class LongLeases(Feature):
         await self._restart(cluster, member)
         self._old_release_chance = 0.0
         raft = (await cluster.leader(PATIENCE)).node.parts.raft
-        with suppress(EtcdError):
+        with suppress(EtcdError), trio.move_on_after(TERM_SECONDS):  # raft may abort it silently
             await raft.transfer_leadership(member.node.member_id)
 
     @asynccontextmanager
