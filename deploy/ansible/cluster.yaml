@@ -1,7 +1,7 @@
 # Installs or updates trioetcd on each host, from the folder that has the host's name.
 # Log in as root, or add --become.  See `trioetcd manual install 'With Ansible'`.
 #
-#   cluster  the absolute path of the directory that `trioetcd util cluster init` has written
+#   cluster  the absolute path of the setup directory that `trioetcd util cluster init` has written
 #   wheel    the absolute path of trioetcd's wheel
 #   extras   optional, such as [s3]
 #   flags    optional, for `trioetcd util cluster install`, such as --overwrite or --restore

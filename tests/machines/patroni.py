@@ -28,7 +28,7 @@ _DATABASE = {  # the settings that the manual leaves to its reader
 
 
 class Patroni:
-    """One database server.  `admin` is the machine with the cluster's directory."""
+    """One database server.  `admin` is the machine with the setup directory."""
 
     def __init__(self, machine: Machine, admin: Machine) -> None:
         self._machine = machine
@@ -53,7 +53,7 @@ class Patroni:
         self.restart_with("certs")
 
     def restart_with(self, certs: str) -> None:
-        """Restart it with the certificate in this folder of the cluster's directory."""
+        """Restart it with the certificate in this folder of the setup directory."""
         self._admin.shell(f"scp /root/prod/{certs}/patroni{{,-key}}.pem app1:/etc/app/")
         self._machine.shell(f"""
             chown -R postgres /etc/app

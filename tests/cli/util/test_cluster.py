@@ -319,7 +319,7 @@ def test_add_needs_the_clusters_directory_for_itself(run, prod, monkeypatch):
     assert "another `cluster` command" in run("cluster", "add", "a=h").err
     os.close(descriptor)
     monkeypatch.chdir("..")
-    assert "run this command in the directory" in run("cluster", "add", "a=h").err
+    assert "run this command in the setup directory" in run("cluster", "add", "a=h").err
 
 
 @pytest.mark.slow

@@ -17,7 +17,7 @@ PLAYBOOK_SECONDS = 900.0
 
 
 class Admin:
-    """The machine with the cluster's directory, Ansible, and a client that writes."""
+    """The machine with the setup directory, Ansible, and a client that writes."""
 
     def __init__(self, machine: Machine, members: Sequence[Machine]) -> None:
         self.machine = machine

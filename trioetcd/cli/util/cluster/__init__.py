@@ -2,9 +2,9 @@
 
 machines      the names and addresses that the operator types
 settings      a member's variables, in the format of systemd's EnvironmentFile=
-contents      what the cluster's directory and a machine's folder contain
+contents      what the setup directory and a machine's folder contain
 own_settings  finds the settings that are a machine's own in its folder
 update        decides what `update` writes
-directory     writes the cluster's directory, for `init`, `add`, `update` and `remove`
+directory     writes the setup directory, for `init`, `add`, `update` and `remove`
 installation  puts a folder's files in place, for `install`
 """

@@ -1,4 +1,4 @@
-"""The files of a cluster's directory, and of each machine's folder in it.
+"""The files of a setup directory, and of each machine's folder in it.
 
 Pure but for random keys, and for the units, which are read from the package.
 docs/reference/setup.md describes the result.

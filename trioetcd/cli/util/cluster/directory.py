@@ -1,4 +1,4 @@
-"""Creates a cluster's directory, and changes its machines and their folders.
+"""Creates a setup directory, and changes its machines and their folders.
 
 Each command first writes all files into a temporary folder, and then renames them into place.
 After an error or a signal, the directory is as it was.  Earlier files are set aside, not deleted.
@@ -38,12 +38,12 @@ PUBLIC = 0o644
 
 
 def create(directory: Path, machines: Sequence[Machine], shared_settings: str) -> None:
-    """Write the directory of a new cluster, which gets its name.  Raises CommandFailed, OSError."""
+    """Write a new setup directory, whose name is the cluster's.  Raises CommandFailed, OSError."""
     name, now = directory.name, datetime.datetime.now(datetime.UTC)
     if os.path.lexists(directory):
         raise CommandFailed(
             f"{directory} already exists: choose another name, or run `trioetcd util cluster add` "
-            "in a cluster's directory"
+            "in a setup directory"
         )
     password = f"{secrets.token_hex(PASSWORD_BYTES)}\n".encode()
     cluster = Cluster(
@@ -184,8 +184,8 @@ def _locked(directory: Path) -> Iterator[None]:
     """Two commands at once would each leave the other's machines out of the lists."""
     if not (directory / DESCRIPTION).exists():
         raise CommandFailed(
-            f"there is no {DESCRIPTION} here: run this command in the directory that `trioetcd "
-            "util cluster init` has written"
+            f"there is no {DESCRIPTION} here: run this command in the setup directory that "
+            "`trioetcd util cluster init` has written"
         )
     with ExitStack() as stack:
         try:

@@ -95,7 +95,7 @@ def _next_steps(home: Path, machines: Sequence[Machine]) -> str:
 COMMANDS = [
     Command(
         ("cluster", "init"),
-        "Writes the settings, certificates and units of a secured cluster into a new directory",
+        "Writes the settings, certificates and units of a secured cluster into a setup directory",
         init,
         "<cluster> <name>=<address> ...",
         flags={
@@ -111,7 +111,7 @@ COMMANDS = [
     ),
     Command(
         ("cluster", "add"),
-        "Writes the folder of a further or a replacing machine, in a cluster's directory",
+        "Writes the folder of a further or a replacing machine, in a setup directory",
         add,
         "<name>=<address> ...",
         flags={"replace": Flag(False, "The machine takes the place of the member of this name")},
@@ -124,7 +124,7 @@ COMMANDS = [
     ),
     Command(
         ("cluster", "remove"),
-        "Takes a machine out of a cluster's directory, and names the remaining steps",
+        "Takes a machine out of a setup directory, and names the remaining steps",
         remove,
         "<name>",
     ),

@@ -157,7 +157,7 @@ def _check_identity(folder: Folder, before: Variables, installed: Mapping[str, b
         raise CommandFailed(
             "this machine does not trust the folder's CAs, so the folder is another cluster's, or "
             "older than the CAs: write it again with `trioetcd util cluster update` in this "
-            "cluster's directory"
+            "setup directory"
         )
     urls = ("ETCD_INITIAL_ADVERTISE_PEER_URLS", "ETCD_ADVERTISE_CLIENT_URLS")
     hosts = re.findall(r"://\[?([^,\]]*)\]?:\d+", ",".join(before.get(one, "") for one in urls))
