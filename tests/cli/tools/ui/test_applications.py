@@ -1,5 +1,6 @@
 """The overview's findings about schedules, queues and quotas."""
 
+import time
 from typing import Any
 
 import pytest
@@ -9,11 +10,13 @@ from tests.cli.ctl.terminal import URL
 from tests.cli.ctl.users import enable_users
 from tests.cli.tools.jobs.samples import make_dead, run_job
 from tests.cli.tools.ui.pages import Browser, open_pages
-from tests.polling import NotInTime
+from tests.polling import NotInTime, until
 from tests.seams import open_client, open_node
 from trioetcd import NodeSettings
 from trioetcd.cli.tools.jobs.inventory import Inventory
-from trioetcd.cli.tools.ui import applications, overview
+from trioetcd.cli.tools.ui import applications, overview, schedule_health
+from trioetcd.client.recipes.schedule.records import RUNNING, RunRecord, Timestamp, encode
+from trioetcd.client.recipes.schedule.state import ScheduleKeys
 from trioetcd.server.node.embedded_node import serve_clients
 from trioetcd.wire.net.memory_network import MemoryNetwork
 
@@ -120,7 +123,49 @@ async def test_a_user_sees_the_trouble_in_their_own_prefixes():
                 await run_job(client.namespace(namespace), "job", "error")
             await enable_users(client, {"ann": ["mine/"]})
         async with open_pages(network=network, flags=["--user=ann:secret"]) as browser:
-            assert [name for _, name in links_of(await checked(browser))] == ["job in mine/"]
+            payload = await checked(browser)
+    assert [name for _, name in links_of(payload)] == ["job in mine/"]
+    assert payload["unchecked"] == [
+        "Quotas could not be checked: Permission denied: the user “ann” lacks the role root."
+    ]
+
+
+async def absence(browser: Browser) -> dict[str, Any]:
+    """The only schedule, once it is tagged as having no worker."""
+
+    async def look() -> dict[str, Any] | None:
+        [one] = (await browser.read("schedules"))["schedules"]
+        return one if one["has_no_worker"] else None
+
+    return await until(look)
+
+
+async def test_a_worker_is_missing_since_its_death_and_not_since_its_start(monkeypatch):
+    monkeypatch.setattr(schedule_health, "START_SECONDS", 0.1)
+    async with open_pages(is_monitored=False) as browser:
+        client, keys, started = browser.client, ScheduleKeys(b"job"), time.time() - 1000
+        await run_job(client, "job", "error", every=1)
+        record = encode(RunRecord(started, RUNNING, started=started))
+        lease, _ = await client.grant_lease(600)
+        await client.put(keys.first_due, encode(Timestamp(started)))
+        await client.put(keys.run(2), record)
+        await client.put(keys.running, record, lease_id=lease)
+        assert not (await browser.read("schedules"))["schedules"][0]["has_no_worker"]
+        died = time.time()
+        await client.revoke_lease(lease)
+        assert 0 < (await absence(browser))["unattended"] <= time.time() - died + 0.01
+
+
+async def test_a_requested_run_without_a_worker_is_tagged_until_it_runs(monkeypatch):
+    monkeypatch.setattr(schedule_health, "START_SECONDS", 0.1)
+    async with open_pages() as browser:
+        await run_job(browser.client, "job")
+        requested = time.time()
+        await browser.change("run-now", namespace="", name="job")
+        assert 0 < (await absence(browser))["unattended"] <= time.time() - requested + 0.01
+        assert links_of(await checked(browser, 1)) == [("scheduled jobs are failing", "job")]
+        await run_job(browser.client, "job")
+        assert not (await browser.read("schedules"))["schedules"][0]["has_no_worker"]
 
 
 async def test_a_page_that_opens_after_a_pause_gets_no_old_overview(autojump_clock, monkeypatch):

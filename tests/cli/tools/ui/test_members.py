@@ -142,6 +142,7 @@ async def test_a_silent_cluster_is_reported_as_silent(autojump_clock):
             with trio.fail_after(60):
                 assert "does not answer" in (await browser.lines(what))[-1]["error"]
         assert (await browser.read("health"))["health"] == "critical"
+        assert "other members may still serve" in str((await browser.read("overview"))["findings"])
 
 
 async def test_good_news_expire_while_members_are_slow(autojump_clock, monkeypatch):

@@ -4,7 +4,7 @@ from contextlib import asynccontextmanager
 
 import pytest
 
-from tests.cli.tools.jobs.samples import make_dead, waiting_worker
+from tests.cli.tools.jobs.samples import make_dead, run_job, waiting_worker
 from tests.cli.tools.ui.pages import Browser, open_pages
 from trioetcd.cli.tools.ui.applications import DEAD, check_applications
 
@@ -28,7 +28,8 @@ async def with_letter(namespace: str, name: str):
 
 async def linked(browser: Browser, *opened: bytes) -> dict[str, str]:
     """The queue to which the overview's only link leads."""
-    report = await check_applications(browser.cluster.session, browser.client, list(opened))
+    session, attendance = browser.cluster.session, browser.cluster.monitor.attendance
+    report = await check_applications(session, browser.client, attendance, list(opened))
     assert report.unchecked == []
     [link] = report.links[DEAD]
     return link["parameters"]
@@ -70,3 +71,15 @@ async def test_a_choice_does_not_overrule_the_workers_of_another_queue():
         assert await linked(browser) == {"namespace": "acme__prod/", "name": "orders"}
         assert (await browser.change("requeue", **wrong, id=letter, chosen=True))["status"] == 409
         assert await queue.dead_count() == 1
+
+
+async def test_names_that_are_not_text_lead_to_their_own_queues_and_schedules():
+    names = {b"a\xff": "a\udcff", rb"b\xff": r"b\xff"}
+    async with open_pages(is_monitored=False) as browser:
+        for name in names:
+            await make_dead(browser.client.queue(name, max_attempts=1), "item")
+            await run_job(browser.client.namespace("s/"), name)
+        queues = (await browser.read("queues"))["queues"]
+        schedules = (await browser.read("schedules?namespace=s/"))["schedules"]
+    assert [(one["name"], one["dead"]) for one in queues] == [(one, 1) for one in names.values()]
+    assert [one["name"] for one in schedules] == list(names.values())

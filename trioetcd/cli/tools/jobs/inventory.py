@@ -1,5 +1,6 @@
 """Reads and steers the queues and schedules of a namespace, for the commands and the web page."""
 
+import re
 from collections.abc import AsyncIterator, Awaitable, Callable
 from contextlib import asynccontextmanager, suppress
 
@@ -20,12 +21,15 @@ from trioetcd.client import (
     ScheduleControl,
     ScheduleStatus,
 )
+from trioetcd.client.errors import shown
+from trioetcd.client.recipes.queue.protocol.keys import QueueKeys
 from trioetcd.wire.errors import PermissionDenied
 from trioetcd.wire.go import go_quote
 
 NAMESPACE = {"namespace": Flag("", "prefix that the application passes to `client.namespace`")}
 PARALLEL_READS = 8
 PAGE_LETTERS = 32  # in one response; each may have more than a megabyte
+_ESCAPE = re.compile(rb"\\x([89a-f][0-9a-f])")
 
 type ScheduleAction = Callable[[ScheduleControl], Awaitable[None]]
 
@@ -48,21 +52,30 @@ class Inventory:
         self._whole_store = client
         self._client = client.namespace(namespace)
 
-    async def queues(self) -> list[QueueStatus]:
+    async def queues(self) -> dict[bytes, QueueStatus]:
         """The queues that are in use, except those that the user may not read."""
         async with self._listing("queues", b"__"):
-            names = await self._client.queues()
-        found: dict[str, QueueStatus] = {}
+            listed = await self._client.queues()
+        found: dict[bytes, QueueStatus] = {}
 
-        async def read(name: str) -> None:
-            with suppress(PermissionDenied):
-                status = await self.queue_status(encoded(name))
-                has_items = status.waiting or status.running or status.delayed
-                if has_items or not await self.other_owners(encoded(name)):
-                    found[name] = status
+        async def read(text: str) -> None:
+            names = _names_shown_as(text)
+            for name in names:
+                with suppress(PermissionDenied):
+                    if len(names) > 1 and not await self._has_queue_keys(name):
+                        continue
+                    status = await self.queue_status(name)
+                    has_items = status.waiting or status.running or status.delayed
+                    if has_items or not await self.other_owners(name):
+                        found[name] = status
 
-        await run_parallel(PARALLEL_READS, names, read)
-        return [found[name] for name in names if name in found]
+        await run_parallel(PARALLEL_READS, listed, read)
+        return dict(sorted(found.items()))
+
+    async def _has_queue_keys(self, name: bytes) -> bool:
+        keys, count = QueueKeys(name, has_priorities=False), self._client.count_prefix
+        with self._session.limit():
+            return bool(await count(keys.claims) or await count(keys.private))
 
     async def queue_status(self, name: bytes) -> QueueStatus:
         async with long_work(
@@ -107,9 +120,17 @@ class Inventory:
                 yield letter
             count, after = count - len(page), page[-1].id
 
-    async def schedules(self) -> list[ScheduleStatus]:
+    async def schedules(self) -> dict[bytes, ScheduleStatus]:
+        found: dict[bytes, ScheduleStatus] = {}
         async with self._listing("schedules", b"__directory/schedules/"):
-            return await self._client.schedules()
+            for listed in await self._client.schedules():
+                names = _names_shown_as(listed.name)
+                for name in names:
+                    control = self._client.schedule_control(name)
+                    with suppress(PermissionDenied):
+                        if status := listed if len(names) == 1 else await control.status():
+                            found[name] = status
+        return found
 
     async def schedule_status(self, name: bytes) -> ScheduleStatus:
         """Raises NoSuchSchedule."""
@@ -137,6 +158,13 @@ class Inventory:
                 f"permission denied: to list {what}, the user must be able to read the prefix "
                 f"{go_quote(self.namespace + prefix)}. Grant that, or give their names"
             ) from error
+
+
+def _names_shown_as(text: str) -> list[bytes]:
+    r"""The library lists names as text, in which `\xff` is either one byte or four characters."""
+    literal = encoded(text)
+    unescaped = _ESCAPE.sub(lambda found: bytes([int(found[1], 16)]), literal)
+    return [name for name in dict.fromkeys([literal, unescaped]) if shown(name) == text]
 
 
 async def inventory_of(invocation: Invocation) -> Inventory:

@@ -114,9 +114,9 @@ async def _read_figures(
     schedules = [await inventory.schedule_status(encoded(name)) for name in selection.schedules]
     tolerated = [ListingDenied] if queues or schedules else []
     with suppress(*tolerated):
-        queues += await inventory.queues()
+        queues += (await inventory.queues()).values()
     with suppress(*tolerated):
-        schedules += await inventory.schedules()
+        schedules += (await inventory.schedules()).values()
     return {
         **{("queue", one_line(one.name)): _queue_figures(one) for one in queues},
         **{("schedule", one_line(one.name)): _schedule_figures(one) for one in schedules},

@@ -24,7 +24,7 @@ SHOWN_VALUE_BYTES = 200  # JSON has the whole value
 async def list_queues(invocation: Invocation) -> None:
     inventory = await inventory_of(invocation)
     named = [await inventory.queue_status(encoded(name)) for name in invocation.arguments]
-    queues = named or await inventory.queues()
+    queues = named or list((await inventory.queues()).values())
     columns = ["queue", "waiting", "running", "delayed", "dead", "oldest"]
     columns += ["other keys"] if any(queue.other_keys for queue in queues) else []
     table = Table(columns, [_queue_cells(queue)[: len(columns)] for queue in queues])

@@ -20,7 +20,7 @@ NEEDS_NAME = "the command needs 1 argument, the schedule's name"
 async def list_schedules(invocation: Invocation) -> None:
     inventory = await inventory_of(invocation)
     named = [await inventory.schedule_status(encoded(name)) for name in invocation.arguments]
-    schedules = named or await inventory.schedules()
+    schedules = named or list((await inventory.schedules()).values())
     text = "\n".join(_description(one, one.runs[:LISTED_RUNS]) for one in schedules)
     table = _summary(schedules)
     invocation.session.show(own_answer(text, lambda: list(map(asdict, schedules)), table))

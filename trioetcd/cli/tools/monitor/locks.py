@@ -7,13 +7,12 @@ Source: etcd client/v3/concurrency/mutex.go, election.go.
 
 import json
 from collections.abc import Iterable, Mapping
-from contextlib import suppress
 from dataclasses import dataclass
 
 from trioetcd.cli.ctl.batches import run_parallel
 from trioetcd.cli.ctl.command import Command, Invocation
-from trioetcd.cli.ctl.endpoints import list_leases, members
-from trioetcd.cli.ctl.member_http import fetch_as_root
+from trioetcd.cli.ctl.endpoints import list_leases, members, reason_of
+from trioetcd.cli.ctl.member_http import NEEDS_ROOT, fetch_as_root
 from trioetcd.cli.ctl.output.answer import own_answer
 from trioetcd.cli.ctl.session import Session
 from trioetcd.cli.errors import CommandFailed
@@ -84,23 +83,33 @@ def places(name: bytes, line: Listing) -> list[tuple[KeyValue, Role, bool]]:
     return list(zip(line, roles, holding(roles), strict=True))
 
 
-async def read_holders(session: Session, locks: Iterable[Listing]) -> dict[int, Holder]:
-    """The holders that any member knows, by lease.  Go's etcd knows none."""
+async def read_holders(
+    session: Session, locks: Iterable[Listing]
+) -> tuple[dict[int, Holder], list[str]]:
+    """The holders that any member knows, by lease, and the reasons why members have not told."""
     ids = [f"{kv.lease_id:x}" for line in locks for kv in line]
     found: dict[int, Holder] = {}
+    reasons: set[str] = set()
 
     async def ask(endpoint: str) -> None:
-        with suppress(CommandFailed, EtcdError, ValueError, TypeError, KeyError):
+        try:
             for start in range(0, len(ids), LEASES_PER_REQUEST):
                 target = f"/debug/lease-holders?ids={','.join(ids[start:][:LEASES_PER_REQUEST])}"
                 page = await fetch_as_root(session, endpoint, target, HOLDERS_SECONDS)
+                if page.status == NEEDS_ROOT:
+                    reasons.add("only a user with the role root may see them")
+                    return
                 for one in json.loads(page.body):
                     found[int(one["lease"], 16)] = Holder(one["host"], one["pid"])
+        except (CommandFailed, EtcdError) as error:
+            reasons.add(f"{endpoint} has not answered ({reason_of(error)})")
+        except ValueError, TypeError, KeyError:
+            reasons.add("etcd and proxies do not record them")
 
     if ids:
         urls = [url for one in await members(session, agreed=False) for url in one.clientURLs]
         await run_parallel(PARALLEL_CALLS, dict.fromkeys([*session.endpoints, *urls]), ask)
-    return found
+    return found, sorted(reasons)
 
 
 async def locks(invocation: Invocation) -> None:
@@ -109,7 +118,7 @@ async def locks(invocation: Invocation) -> None:
     client = await session.client()
     ids = [lease.ID for lease in (await list_leases(session)).leases]
     lines = await read_locks(session, client, await read_leases(session, client, ids))
-    holders = await read_holders(session, lines.values())
+    holders, _ = await read_holders(session, lines.values())
     text, rows = "", []
     for name, line in lines.items():
         for kv, _, holds in places(name, line):

@@ -10,16 +10,16 @@ from contextlib import contextmanager
 from dataclasses import dataclass, field
 from itertools import islice
 
-from trioetcd.cli.ctl.commands.keys import encoded
 from trioetcd.cli.ctl.session import Session
 from trioetcd.cli.errors import CommandFailed
 from trioetcd.cli.tools.doctor.findings import Finding, Severity
 from trioetcd.cli.tools.jobs.inventory import Inventory
 from trioetcd.cli.tools.jobs.letter_owners import MAX_CANDIDATES, candidates, possible_owners
 from trioetcd.cli.tools.own_access import readable_prefixes
-from trioetcd.cli.tools.ui.protocol import JSONObject, refusal_of, text_of
-from trioetcd.cli.tools.ui.schedule_health import has_no_worker, is_failing
-from trioetcd.client import Client, Quota
+from trioetcd.cli.tools.ui.failures import READING, needing
+from trioetcd.cli.tools.ui.protocol import JSONObject, Refusal, refusal_of, text_of
+from trioetcd.cli.tools.ui.schedule_health import Attendance, is_failing
+from trioetcd.client import Client, KeyValue, Quota
 from trioetcd.client.recipes.schedule.directory import DIRECTORY
 from trioetcd.client.values import prefix_range
 from trioetcd.wire.errors import EtcdError, PermissionDenied, Status
@@ -80,7 +80,7 @@ class Report:
         try:
             yield
         except Exception as error:
-            failures, rest = split(error, (EtcdError, CommandFailed, OSError, ValueError))
+            failures, rest = split(error, (EtcdError, CommandFailed, Refusal, OSError, ValueError))
             if failures is None or rest is not None:
                 raise
             self.unchecked.append(f"{what} could not be checked: {_reason(failures)}")
@@ -92,15 +92,20 @@ def _reason(error: BaseException) -> str:
     return str(refusal_of(error) if isinstance(error, EtcdError | CommandFailed) else error)
 
 
-async def check_applications(session: Session, client: Client, opened: list[bytes]) -> Report:
+async def check_applications(
+    session: Session, client: Client, attendance: Attendance, opened: list[bytes]
+) -> Report:
     """Check the quotas, and the jobs of all namespaces that are found or that were `opened`."""
     report = Report()
     with report.checking("Quotas"):
-        for quota in await _quotas(session, client):
-            _check_quota(quota, report)
+        async with needing(session, "the role root"):
+            for quota in await _quotas(session, client):
+                _check_quota(quota, report)
     with report.checking("Queues and schedules"):
-        for namespace in await _namespaces(session, client, opened, report):
-            await _check_jobs(Inventory(session, client, namespace), report)
+        async with needing(session, READING):
+            namespaces = await _namespaces(session, client, opened, report)
+        for namespace in namespaces:
+            await _check_jobs(Inventory(session, client, namespace), attendance, report)
     return report
 
 
@@ -129,25 +134,25 @@ def _check_quota(quota: Quota, report: Report) -> None:
         report.add(EXHAUSTED if share >= 1 else TIGHT, name, detail, "quotas")
 
 
-async def _check_jobs(inventory: Inventory, report: Report) -> None:
+async def _check_jobs(inventory: Inventory, attendance: Attendance, report: Report) -> None:
     namespace = text_of(inventory.namespace)
 
-    def add_schedule(name: str, detail: str) -> None:
-        place = {"namespace": namespace, "name": name}
+    def add_schedule(name: bytes, detail: str) -> None:
+        place = {"namespace": namespace, "name": text_of(name)}
         report.add(FAILING, _label(**place), detail, "schedules", **place)
 
     with report.checking(_label("Schedules", namespace)):
-        for schedule in await inventory.schedules():
-            if has_no_worker(schedule):
-                add_schedule(schedule.name, "a run is due, but no worker starts it")
+        for name, schedule in (await inventory.schedules()).items():
+            if await attendance.missing_since(inventory.namespace + name, schedule):
+                add_schedule(name, "a run is due, but no worker starts it")
             elif is_failing(schedule):
-                add_schedule(schedule.name, "its last run did not succeed")
+                add_schedule(name, "its last run did not succeed")
     with report.checking(_label("Queues", namespace)):
-        for queue in await inventory.queues():
+        for name, queue in (await inventory.queues()).items():
             if not queue.dead:
                 continue
             letters = "1 dead letter" if queue.dead == 1 else f"{queue.dead:,} dead letters"
-            first, *others = await inventory.owners(encoded(queue.name))
+            first, *others = await inventory.owners(name)
             place = {"namespace": text_of(first.namespace), "name": text_of(first.name)}
             if others:
                 report.add(DEAD, text_of(first.stem), f"{letters} {_UNCERTAIN}", "queues", **place)
@@ -164,17 +169,16 @@ async def _namespaces(
 ) -> list[bytes]:
     """The namespaces to check, as far as the user may read them."""
     try:
-        keys = await _first_keys(session, client, [b""])
+        keys, is_cut = await first_keys(session, client, [b""])
         outermost = [b""]
     except PermissionDenied:
         outermost = await readable_prefixes(session, b"")
         if not outermost:
             raise
-        keys = await _first_keys(session, client, outermost)
-    is_cut = len(keys) >= SEARCHED_KEYS
+        keys, is_cut = await first_keys(session, client, outermost)
     found = [*opened, *(outermost if is_cut else ())]
-    found += (namespace for key in keys for namespace in _namespaces_of_schedule(key))
-    for stem in dict.fromkeys(match[1] for key in keys if (match := _LETTER.fullmatch(key))):
+    found += (namespace for kv in keys for namespace in _namespaces_of_schedule(kv.key))
+    for stem in dict.fromkeys(match[1] for kv in keys if (match := _LETTER.fullmatch(kv.key))):
         if queues := candidates(stem):
             found.append((await possible_owners(session, client, queues[0]))[0].namespace)
     namespaces = list(dict.fromkeys(found))
@@ -191,15 +195,17 @@ def _namespaces_of_schedule(key: bytes) -> list[bytes]:
     return [key[: found.start()] for found in islice(re.finditer(DIRECTORY, key), MAX_CANDIDATES)]
 
 
-async def _first_keys(session: Session, client: Client, prefixes: list[bytes]) -> list[bytes]:
-    """About SEARCHED_KEYS keys under the prefixes, or all if there are fewer."""
-    keys: list[bytes] = []
+async def first_keys(
+    session: Session, client: Client, prefixes: list[bytes]
+) -> tuple[list[KeyValue], bool]:
+    """About SEARCHED_KEYS keys under the prefixes, without values, and whether more may exist."""
+    keys: list[KeyValue] = []
     for start, end in map(prefix_range, prefixes):
         while len(keys) < SEARCHED_KEYS:
             with session.limit():
                 page = await client.range(start, end, limit=PAGE_KEYS, keys_only=True)
-            keys += (kv.key for kv in page)
+            keys += page
             if not page.more:
                 break
-            start = keys[-1] + b"\0"
-    return keys
+            start = keys[-1].key + b"\0"
+    return keys, len(keys) >= SEARCHED_KEYS

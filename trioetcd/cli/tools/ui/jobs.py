@@ -9,8 +9,10 @@ from trioetcd.cli.tools.ui.cluster import Cluster
 from trioetcd.cli.tools.ui.failures import needing
 from trioetcd.cli.tools.ui.protocol import JSONObject, Query, Refusal, key_of, text_field, text_of
 from trioetcd.cli.tools.ui.queue_details import queue_details
-from trioetcd.cli.tools.ui.schedule_health import has_no_worker, is_failing, unattended_seconds
+from trioetcd.cli.tools.ui.schedule_health import Moment, is_failing
 from trioetcd.client import DeadLetter, ScheduleStatus
+from trioetcd.client.recipes.clock import wall_clock
+from trioetcd.client.recipes.queue.protocol.keys import QueueKeys
 
 SHOWN_LETTERS = 20
 SHOWN_VALUE_BYTES = 400
@@ -19,13 +21,14 @@ SHOWN_VALUE_BYTES = 400
 async def queues(cluster: Cluster, query: Query) -> JSONObject:
     inventory, name = _inventory(cluster, query.text("namespace")), query.key("name")
     async with needing(cluster.session, _reading("queue", name), inventory.namespace):
-        found = [await inventory.queue_status(name)] if name else await inventory.queues()
+        found = {name: await inventory.queue_status(name)} if name else await inventory.queues()
         with cluster.session.limit():
             client = cluster.client.namespace(inventory.namespace)
-            details = await queue_details(client, name, found[0]) if name else {}
+            details = await queue_details(client, name, found[name]) if name else {}
     if found:
         cluster.monitor.include(inventory.namespace)
-    return {"queues": [asdict(one) for one in found], **details}
+    rows = [{**asdict(status), "name": text_of(one)} for one, status in found.items()]
+    return {"queues": rows, **details}
 
 
 def _reading(kind: str, name: bytes) -> str:
@@ -36,10 +39,12 @@ def _reading(kind: str, name: bytes) -> str:
 
 async def dead_letters(cluster: Cluster, query: Query) -> JSONObject:
     inventory = _inventory(cluster, query.text("namespace"))
-    stored = inventory.dead_letters(query.key("name"), SHOWN_LETTERS + 1, _id(query.text("after")))
+    name = query.key("name")
+    stored = inventory.dead_letters(name, SHOWN_LETTERS + 1, _id(query.text("after")))
     letters = [_letter(letter) async for letter in stored]
-    owners = await inventory.owners(query.key("name"))
+    owners = await inventory.owners(name)
     return {
+        "prefix": text_of(inventory.namespace + QueueKeys(name, has_priorities=False).dead),
         "letters": letters[:SHOWN_LETTERS],
         "more": len(letters) > SHOWN_LETTERS,
         "owners": [{"namespace": text_of(one[0]), "name": text_of(one[1])} for one in owners],
@@ -82,19 +87,29 @@ def _id(text: str) -> str:
 async def schedules(cluster: Cluster, query: Query) -> JSONObject:
     inventory, name = _inventory(cluster, query.text("namespace")), query.key("name")
     async with needing(cluster.session, _reading("schedule", name), inventory.namespace):
-        found = [await inventory.schedule_status(name)] if name else await inventory.schedules()
+        found = (
+            {name: await inventory.schedule_status(name)} if name else await inventory.schedules()
+        )
     if found:
         cluster.monitor.include(inventory.namespace)
-    return {"schedules": list(map(_schedule, found))}
+    rows = []
+    for one, status in found.items():
+        since = await cluster.monitor.attendance.missing_since(inventory.namespace + one, status)
+        rows.append(_schedule(one, status, since))
+    return {"schedules": rows}
 
 
-def _schedule(status: ScheduleStatus) -> JSONObject:
+def _schedule(name: bytes, status: ScheduleStatus, missing_since: Moment | None) -> JSONObject:
+    """`unattended` has the seconds without a worker, if they are known."""
     return {
         **asdict(status),
+        "name": text_of(name),
         "times": times_text(status),
         "is_failing": is_failing(status),
-        "has_no_worker": has_no_worker(status),
-        "unattended": unattended_seconds(status),
+        "has_no_worker": missing_since is not None,
+        "unattended": wall_clock() - missing_since.time
+        if missing_since and missing_since.is_exact
+        else None,
     }
 
 

@@ -61,5 +61,4 @@ class PageSession(Session):
         if not metadata:
             raise AuthNotEnabled
         answer = etcdserverpb.AuthenticateResponse(token=metadata[b"token"].decode())
-        assert isinstance(answer, kind)
-        return answer
+        return kind.FromString(answer.SerializeToString())

@@ -7,12 +7,13 @@ applications, whose reads wait for a quorum and must not delay the news that it 
 from collections import deque
 from contextlib import suppress
 from dataclasses import asdict
+from functools import partial
 from math import inf
 from typing import TYPE_CHECKING
 
 import trio
 
-from trioetcd.cli.ctl.member_http import fetch_page
+from trioetcd.cli.ctl.member_http import fetch_page, unreachable_reason
 from trioetcd.cli.ctl.reasons import Cause, cause_of
 from trioetcd.cli.errors import CommandFailed
 from trioetcd.cli.tools.doctor import backup
@@ -31,7 +32,9 @@ from trioetcd.cli.tools.monitor.member_stats import (
 )
 from trioetcd.cli.tools.ui.applications import MAX_NAMESPACES, Report, check_applications
 from trioetcd.cli.tools.ui.protocol import JSONObject, without_code
+from trioetcd.cli.tools.ui.schedule_health import Attendance
 from trioetcd.client import Client
+from trioetcd.wire.support.fan_out import ask_all
 from trioetcd.wire.support.tasks import background_tasks
 
 if TYPE_CHECKING:
@@ -56,6 +59,12 @@ _NO_LEADER = "Queues, schedules and quotas cannot be checked without a leader."
 _NO_STATUS = (
     "Queues, schedules and quotas were not checked, because no member has given its status."
 )
+_MAY_HAVE_OTHERS = Finding(
+    Severity.WARNING,
+    "other members may still serve",
+    "the page asks only the addresses in --endpoints, and has not learned the cluster's members",
+    ("# if the cluster has more members, start the page again with all of them in --endpoints",),
+)
 
 
 class Monitor:
@@ -76,6 +85,8 @@ class Monitor:
     def __init__(self, invocation: Invocation, client: Client) -> None:
         self._invocation = invocation
         self._client = client
+        self.attendance = Attendance(invocation.session, client)
+        self._listed: list[str] = []  # the members' endpoints, when they could last be listed
         self._applications = Report(unchecked=[_NOT_YET])
         self._namespaces: deque[bytes] = deque(maxlen=MAX_NAMESPACES)  # that pages have opened
         self._obstacle = _NOT_YET  # why the applications cannot be checked; empty if they can
@@ -137,7 +148,9 @@ class Monitor:
                 due = -inf
             elif began >= due:
                 opened = list(self._namespaces)
-                self._applications = await check_applications(session, self._client, opened)
+                self._applications = await check_applications(
+                    session, self._client, self.attendance, opened
+                )
                 now = trio.current_time()
                 due = now + min(max(POLL_SECONDS, PAUSE_FACTOR * (now - began)), IDLE_SECONDS)
             await trio.sleep(WAKE_SECONDS)
@@ -191,6 +204,7 @@ class Monitor:
         if before is not None:
             facts.compare_with(before)
         found, shell = await examine(self._invocation, facts)
+        found = [*await self._other_members(facts), *found]
         await self._check_actors(facts)
         statuses = [status for _, status in answering_members(facts)]
         if facts.has_leader:
@@ -211,6 +225,26 @@ class Monitor:
             "backup": backup.summary(facts),
             "revision": max((status.header.revision for status in statuses), default=None),
         }
+
+    async def _other_members(self, facts: ClusterFacts) -> list[Finding]:
+        """If no endpoint of the flags responds, a finding about the members that they omit."""
+        if not facts.list_error:
+            self._listed = [one.endpoint for one in facts.members]
+        if any(map(answers, facts.members)):
+            return []
+        if not self._listed:
+            return [_MAY_HAVE_OTHERS]
+        session = self._invocation.session
+        given = set(map(session.access.url, session.endpoints))
+        others = [one for one in self._listed if session.access.url(one) not in given]
+        reasons = await ask_all(others, partial(unreachable_reason, session))
+        responding = [one for one in others if not reasons[one]]
+        if not responding:
+            return []
+        what = "the page's endpoints do not answer, but other members do"
+        evidence = f"the cluster may still serve at {', '.join(responding)}"
+        fix = f"# start the page again with `--endpoints={','.join(self._listed)}`"
+        return [Finding(Severity.CRITICAL, what, evidence, (fix,))]
 
     def _member(self, row: MemberStats, one: MemberFacts | None) -> JSONObject:
         """A member's row on the page.

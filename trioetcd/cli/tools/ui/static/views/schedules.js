@@ -36,7 +36,7 @@ function tags(one) {
   const isOverdue = one.overdue >= 1 && !one.is_paused && one.runs[0]?.outcome !== "running";
   return [
     one.is_failing && el("span", { class: "tag critical" }, "failing"),
-    one.has_no_worker && el("span", { class: "tag critical" }, `no worker for ${duration(one.unattended)}`),
+    one.has_no_worker && el("span", { class: "tag critical" }, one.unattended === null ? "no worker" : `no worker for ${duration(one.unattended)}`),
     one.is_paused && el("span", { class: "tag warning" }, "paused"),
     one.is_requested && el("span", { class: "tag advice" }, "run requested"),
     isOverdue && el("span", { class: "tag critical" }, `overdue for ${duration(one.overdue)}`),
