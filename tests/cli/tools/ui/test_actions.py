@@ -45,6 +45,7 @@ async def test_a_double_click_removes_one_quota(page: Page, ours):
     for prefix in ("double/a", "double/b"):
         await ours.maintenance.set_quota(prefix, max_keys=9)
     await go(page, "/c/ours/quotas")
+    await page.run("void (window.confirm = () => true)")
     sent = await double_click(page, "Remove", "main.querySelectorAll('tbody tr').length == 1")
     assert sent == ["remove-quota"]
     assert [one.prefix for one in await ours.maintenance.quotas()] == [b"double/b"]
@@ -166,3 +167,64 @@ async def test_a_letter_of_an_uncertain_queue_is_requeued_only_after_a_choice(pa
     await page.click("button", "Requeue")
     await page.shows("There are none")
     assert await queue.get() == b"item"
+
+
+async def test_an_undo_of_a_leased_key_points_to_its_checkbox(page: Page, ours):
+    async with ours.lease(60) as lease:
+        for value in "12":
+            await ours.put("leased", value, lease=lease)
+        await preview_undo(page, "/c/ours", "leased")
+        await page.shows("select “include keys attached to active leases”")
+        await page.click(".undo [type=checkbox]")
+        await page.click("button", "Show what would change")
+        await page.click(".confirm button", "Undo")
+        await page.shows("1 updated")
+        assert (await ours.get("leased")).text == "1"
+
+
+async def test_the_current_version_has_no_undo_and_a_later_one_is_announced(page: Page, place):
+    at, client = place
+    _, newest = [(await client.put("current", value)).revision for value in "12"]
+    await go(page, f"{at}/keys?key=current&tab=history&old={newest}")
+    await page.shows("is the key's current version")
+    assert await page.run("""main.querySelector("[aria-label='Revision or time']").value""") == ""
+    await client.put("current", "3")
+    await page.shows(f"This key has changed at revision {newest + 1:,}")
+    await page.click(".news button")
+    await page.until("main.querySelectorAll('.versions tbody tr').length == 3")
+
+
+@pytest.mark.parametrize(("query", "label"), [("key=slow", "Save"), ("make=key", "Create")])
+async def test_nothing_can_be_typed_during_a_save(page: Page, ours, query: str, label: str):
+    await ours.put("slow", "old")
+    await go(page, f"/c/ours/keys?prefix=slow-new&{query}")
+    if label == "Save":
+        await page.click("button", "Edit")
+    await page.write("textarea", "sent")
+    await page.run(
+        """window.realFetch ??= fetch;
+        window.released = Promise.withResolvers();
+        window.fetch = (...given) => released.promise.then(() => realFetch(...given));
+        void 0"""
+    )
+    await page.click("button", label)
+    await page.write("textarea", "lost")
+    typed = await page.run("main.querySelector('textarea').value")
+    await page.run("released.resolve()")
+    await page.until("main.querySelector('pre').textContent == 'sent'")
+    assert typed == "sent"
+
+
+@pytest.mark.parametrize("text", ["old", "edited"])
+async def test_a_key_that_was_deleted_during_an_edit_is_created_again(page: Page, ours, text: str):
+    await ours.put(f"gone-{text}", "old")
+    await go(page, f"/c/ours/keys?key=gone-{text}")
+    await page.shows(f"gone-{text}")
+    await page.click("button", "Edit")
+    await page.write("textarea", text)
+    await ours.delete(f"gone-{text}")
+    await page.shows("This key was deleted")
+    await page.click("button", "Save")
+    await page.click("button", "Create it again")
+    await page.until("!main.querySelector('textarea')")
+    assert (await ours.get(f"gone-{text}")).text == text

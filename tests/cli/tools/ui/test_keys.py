@@ -1,5 +1,6 @@
 """What the page's server tells of keys, and the changes that it makes."""
 
+import json
 import time
 
 import pytest
@@ -7,6 +8,7 @@ import trio
 
 from tests.cli.tools.ui.pages import Asked, Browser, open_pages
 from trioetcd.cli.tools.ui import key_tree
+from trioetcd.cli.tools.ui.keys import excerpt
 from trioetcd.cli.tools.values.value_views import (
     HEX_BYTES,
     TEXT_BYTES,
@@ -143,6 +145,21 @@ def test_json_keeps_what_was_written():
     assert lines[9:] == ['  "n": 12345678901234567890', "}"]
 
 
+async def test_json_with_control_characters_is_shown_as_valid_json(browser: Browser):
+    stored = {"a": "\x85\x7f\u202e\u2028"}
+    old = (await browser.client.put("k", "{}")).revision
+    await browser.client.put("k", json.dumps(stored, ensure_ascii=False) + "\r\n")
+    text = (await browser.read("value?key=k&view=json"))["text"]
+    assert (json.loads(text), text.isascii()) == (stored, True)
+    lines = (await browser.read(f"differences?key=k&old={old}&new={old + 1}"))["lines"]
+    assert json.loads("".join(line[1] for line in lines if line[0] != "removed")) == stored
+
+
+def test_excerpts_of_values_that_differ_in_whitespace_differ():
+    values = (b"a b", b"a  b", b"a\tb", b"a\nb", b"a b\n", b" a b")
+    assert len(set(map(excerpt, values))) == len(values)
+
+
 async def test_a_key_that_is_not_there_is_reported_as_absent(browser: Browser):
     payload = await browser.read("key?key=nothing")
     assert (payload["status"], payload["absent"]) == (404, True)
@@ -222,6 +239,28 @@ async def test_a_version_that_a_compaction_has_kept_can_be_read(browser: Browser
     assert (await browser.read(f"value?key=k&revision={kept}"))["text"] == "kept"
     for target in (f"key?key=k&revision={lost}", f"differences?key=k&old={lost}&new={new}"):
         assert (await browser.read(target))["error"] == f"Revision {lost} has been compacted."
+
+
+async def test_a_deletion_differs_from_an_empty_value(browser: Browser):
+    put = (await browser.client.put("k", "")).revision
+    gone = (await browser.client.delete("k")).revision
+    deleted = (
+        f"The key does not exist at revision {gone}. At the other revision, its value is empty."
+    )
+    for old, new, note in (
+        (put, gone, deleted),
+        (gone, put, deleted),
+        (put - 1, gone, "The key exists at neither revision."),
+    ):
+        assert (await browser.read(f"differences?key=k&old={old}&new={new}"))["note"] == note
+
+
+async def test_numbers_are_accepted_as_the_page_prints_them(browser: Browser):
+    assert "revision 2030 is in the future" in (await browser.read("undo?to=2,030"))["error"]
+    assert (await browser.read("undo?to=2,03"))["status"] == 400
+    await browser.change("set-quota", prefix="a", bytes="1.5 KiB", keys="10,000")
+    [quota] = await browser.client.maintenance.quotas()
+    assert (quota.max_bytes, quota.max_keys) == (1536, 10_000)
 
 
 @pytest.mark.slow

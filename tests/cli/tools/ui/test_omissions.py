@@ -75,6 +75,34 @@ async def test_the_file_has_what_the_list_has(page: Page, place):
     assert (b64decode(one["key"]).decode(), b64decode(one["value"])) == ("file/École", b"x" * 5000)
 
 
+async def test_a_file_from_a_paused_watch_says_what_it_omits(page: Page, ours):
+    await watch(page, "/c/ours", "omits/")
+    await ours.put("omits/a", "")
+    await page.shows("omits/a")
+    await page.click("button", "Pause")
+    await put_many(ours, "omits/", 2)
+    await page.shows("Paused; 2 new changes")
+    assert (await saved(page))[1:] == [{"type": "PAUSED", "count": 2}]
+
+
+async def test_names_and_values_that_differ_in_spaces_look_different(page: Page, ours):
+    texts = ("a b", "a  b", "a b ", "a\xa0b")
+    await watch(page, "/c/ours", "spaces/")
+    for text in texts:
+        await ours.put(f"spaces/{text}", text)
+        await ours.maintenance.set_quota(f"spaces/{text}", max_keys=99)
+    await page.shows("Live; 4 changes")
+    looks = (
+        "new Set([...main.querySelectorAll('{}')].map((one) => one.innerText.trim()"
+        ".replaceAll('\\u00a0', ' '))).size"
+    )
+    assert [await page.run(looks.format(cell)) for cell in (".key", ".excerpt")] == [4, 4]
+    await go(page, "/c/ours/quotas")
+    await page.until(f"{looks.format('td .quoted')} == 4")
+    for text in texts:
+        await ours.maintenance.remove_quota(f"spaces/{text}")
+
+
 async def test_a_watch_says_what_it_had_no_room_for(page: Page, ours):
     await watch(page, "/c/ours", "")
     script = "new URL('views/recording.js', document.querySelector('script').src)"
@@ -202,6 +230,22 @@ async def test_a_search_for_a_part_follows_one_for_a_beginning(page: Page, place
     await page.shows("1 key found under “hosts/”")
 
 
+async def test_a_very_long_key_opens_also_after_a_reload(page: Page, place):
+    at, client = place
+    name = "long/" + "é" * 30_000
+    await client.put(name, "of the long key")
+    await go(page, f"{at}/keys?prefix=long/")
+    await page.click(".list a", "éé")
+    await page.shows("of the long key")
+    await page.run("window.isOld = true")
+    await page.call("Page.reload")
+    await page.until("!window.isOld && main.querySelector('pre').innerText == 'of the long key'")
+    await page.click("a", "History")
+    await page.shows("the key is too long")
+    await client.delete(name)
+    await page.shows("This key was deleted")
+
+
 async def test_a_difference_late_in_a_line_is_shown(page: Page, ours):
     for word in ("before", "after"):
         await ours.put("wide", "x" * 5000 + word + "y" * 5000)
@@ -273,6 +317,28 @@ async def test_a_delayed_item_has_its_attempts_and_error(page: Page, ours, is_or
     assert await page.run(cell.format("Error")) == "ValueError: no such <b>image</b>"
     await page.click("a", "Show the value")
     await page.shows("the item")
+
+
+async def test_an_item_that_is_retried_at_once_has_its_attempts(page: Page, ours):
+    queue = ours.queue("at-once", retry_delay=0)
+    await queue.put("the item")
+    for _ in range(2):
+        with suppress(ValueError):
+            async with queue.take():
+                raise ValueError
+    attempts = "main.querySelector('[data-label=\"Failed attempts\"]').innerText"
+    await go(page, "/c/ours/queues?name=at-once")
+    await page.until(f"{attempts} == '2'")
+    async with queue.take():
+        await page.shows("running now")
+        assert await page.run(attempts) == "2"
+
+
+async def test_a_long_dead_letter_leads_to_its_whole_value(page: Page, ours):
+    await make_dead(ours.namespace("z/").queue("long", max_attempts=1), "x" * 500 + "the end")
+    await go(page, "/c/ours/queues?namespace=z/&name=long")
+    await page.click("a", "Show the whole value")
+    await page.shows("xthe end")
 
 
 async def test_stored_errors_come_first_and_others_are_unknown(page: Page, ours):

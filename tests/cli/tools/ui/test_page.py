@@ -14,7 +14,7 @@ from tests.cli.ctl.terminal import Terminal, say
 from tests.cli.ctl.users import enable_users
 from tests.cli.tools.jobs.samples import make_dead, run_job
 from tests.cli.tools.ui.browser import Page, connected
-from tests.cli.tools.ui.scene import Scene, go, serving, write_profiles
+from tests.cli.tools.ui.scene import Scene, compact, go, page_server, serving, write_profiles
 from tests.interop.processes import Server
 from tests.interop.trio_of_servers import NAMES, Trio, started, until_one_leads
 from trioetcd import Client, NodeSettings, open_node
@@ -51,8 +51,9 @@ def scene(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Scene]:
 
 @pytest.fixture(params=["three", "go"])
 async def place(request: pytest.FixtureRequest, scene: Scene):
-    """A cluster's address, and a client of it."""
+    """A cluster's address, and a client of it.  It was just compacted."""
     async with scene.client(request.param) as client:
+        await compact(client)
         yield f"/c/{request.param}", client
 
 
@@ -111,6 +112,7 @@ async def test_semaphores_and_read_write_locks_show_their_holders(page: Page, pl
         for text in ("semaphore of 3", "holds a slot", "read-write lock", "to write"):
             await page.shows(text)
         await page.until("document.querySelectorAll('[data-key$=exports] .holder').length == 2")
+        assert " · to write; " in await page.run("main.querySelector('.lock li').innerText")
 
 
 async def test_dead_letters_stay_text_and_are_requeued_or_discarded(page: Page, place: Place):
@@ -127,9 +129,11 @@ async def test_dead_letters_stay_text_and_are_requeued_or_discarded(page: Page, 
     assert not await page.run("document.querySelectorAll('main img').length")
     await page.click("button", "Requeue")
     await page.until("document.querySelectorAll('.card tbody tr').length == 1")
-    await page.run("void (window.confirm = () => true)")
+    [letter] = await mails.dead_letters()
+    await page.run("void (window.confirm = (text) => (window.asked = text))")
     await page.click("button", "Discard")
     await page.shows("There are none")
+    assert await page.run("asked") == f"Delete the dead letter {letter.id}?\n\nsecond \\xff"
     assert (await mails.length(), await mails.get()) == (1, f"first {MARKUP}".encode())
     await client.delete_prefix("shop/")
 
@@ -270,6 +274,7 @@ async def test_the_bars_of_prefixes_lead_into_them(page: Page, place: Place):
         await client.put(f"bars/{name}", "x" * size)
     await go(page, f"{at}/space?prefix=bars/")
     await page.shows("in 1 old revision")
+    await page.shows("Measured at")
     live, history, small = await page.run(
         "[...document.querySelectorAll('.parts span')].map((part) => part.offsetWidth)"
     )
@@ -425,6 +430,23 @@ async def test_a_member_dies_and_returns(page: Page, scene: Scene):
     await page.shows("3 of 3")
 
 
+async def test_a_page_with_one_endpoint_names_the_members_that_still_respond(scene: Scene):
+    own, *others = scene.urls["three"]
+    async with page_server(f"--endpoints={own}") as address, connected(scene.browser) as browser:
+        page = await browser.open(address)
+        await page.shows("3 of 3")
+        scene.members[0].kill()
+        try:
+            await page.shows("but other members do")
+            first = await page.run("main.querySelector('.findings > li').innerText")
+            assert all(url in first for url in others)
+        finally:
+            await trio.to_thread.run_sync(scene.members[0].start)
+        await page.shows("3 of 3")
+        assert "other members" not in await page.run("main.innerText")
+        await page.go("about:blank")
+
+
 async def test_a_quota_is_set_and_removed(scene: Scene, page: Page):
     await page.go(scene.address.partition("/?")[0] + "/c/three/quotas")
     await page.shows("No prefix has a quota")
@@ -433,7 +455,10 @@ async def test_a_quota_is_set_and_removed(scene: Scene, page: Page):
     await page.click("button", "Set")
     await page.shows("0 of 12")
     await page.shows(MARKUP)
-    await page.click("button", "Remove")
+    await page.run("window.asked = []; void (window.confirm = (text) => asked.push(text) > 1)")
+    for _ in range(2):  # the first question is declined
+        await page.click("button", "Remove")
+    assert await page.run("asked") == [f"Remove the quota of “{MARKUP}/quota”?"] * 2
     await page.shows("No prefix has a quota")
 
 

@@ -6,8 +6,8 @@ from http import HTTPStatus
 import trio
 
 from trioetcd.cli.ctl.key_history import KeyHistory
-from trioetcd.cli.formatting import printable
-from trioetcd.cli.tools.attribution import attributions
+from trioetcd.cli.formatting import one_line, printable_json
+from trioetcd.cli.tools.attribution import Attribution, attributions
 from trioetcd.cli.tools.ui.cluster import Cluster
 from trioetcd.cli.tools.ui.diff_lines import changed_lines
 from trioetcd.cli.tools.ui.failures import READING, needing
@@ -23,7 +23,7 @@ from trioetcd.cli.tools.ui.protocol import (
     text_of,
 )
 from trioetcd.cli.tools.values.kubernetes import kind_of
-from trioetcd.cli.tools.values.value_views import piece, readable, views_of
+from trioetcd.cli.tools.values.value_views import indented, piece, readable, views_of
 from trioetcd.client import KeyValue, Listing
 from trioetcd.client import key as condition_on
 from trioetcd.client.txn import Operation, delete, get
@@ -36,6 +36,7 @@ MAX_FOUND = 1_000  # matches after which a search stops
 PAGE_VERSIONS = 100  # of a key's history
 EXCERPT = 160  # characters of a value in a list
 EDITED_BYTES = 1 << 20  # largest value that can be edited in the page
+ATTRIBUTED_BYTES = 30_000  # longest key that fits, in hexadecimal, into a request to a member
 
 
 async def folder(cluster: Cluster, query: Query) -> JSONObject:
@@ -84,7 +85,12 @@ async def value(cluster: Cluster, query: Query) -> JSONObject:
         if not _is_editable(kv.value):
             raise Refusal(HTTPStatus.BAD_REQUEST, "This value cannot be edited as text.")
         return {"text": kv.value.decode(), "rest": None}
-    found = piece(kv.value, view, query.number("at"))
+    if view == "json" and view in views_of(kv.value):  # the escapes of text would not be JSON
+        found = piece(
+            printable_json(indented(kv.value.decode())).encode(), "text", query.number("at")
+        )
+    else:
+        found = piece(kv.value, view, query.number("at"))
     return {"text": found.text, "rest": found.rest}
 
 
@@ -139,7 +145,10 @@ async def history(cluster: Cluster, query: Query, send_line: Send) -> None:
 async def changes(cluster: Cluster, query: Query) -> JSONObject:
     """When and by whom consecutive revisions of a key were made."""
     revisions = sorted(map(number_of, query.all("revision")))
-    found = await attributions(cluster.session, query.key("key"), revisions)
+    if len(name := query.key("key")) > ATTRIBUTED_BYTES:
+        found = dict.fromkeys(revisions, Attribution.unknown("the key is too long to ask about it"))
+    else:
+        found = await attributions(cluster.session, name, revisions)
     return {
         "changes": [
             {"revision": revision, **one.to_json(), "time": one.time}
@@ -152,28 +161,44 @@ def excerpt(value: bytes) -> str:
     """The beginning of a value, in one line; for protobuf objects of Kubernetes, their kind."""
     if kind := kind_of(value):
         return kind
-    text = " ".join(printable(value[: 4 * EXCERPT]).split())
+    text = one_line(value[: 4 * EXCERPT])
     is_whole = len(value) <= 4 * EXCERPT and len(text) <= EXCERPT
     return text if is_whole else text[:EXCERPT] + "…"
 
 
 async def differences(cluster: Cluster, query: Query) -> JSONObject:
     """The lines that differ between two revisions of a key, in its most readable view."""
-    sides = []
-    for name in ("old", "new"):
+    sides, absent = [], []
+    for revision in map(query.number, ("old", "new")):
         try:
-            sides.append((await _read(cluster, query.key("key"), query.number(name))).value)
+            sides.append((await _read(cluster, query.key("key"), revision)).value)
         except Refusal as refusal:
             if not refusal.payload.get("absent"):
                 raise
             sides.append(b"")
-    old, new = sides
+            absent.append(revision)
+    if len(absent) == len(sides):
+        return {"lines": [], "note": "The key exists at neither revision."}
+    found = await _compare(*sides)
+    if absent:
+        rest = found["note"] if any(sides) else "At the other revision, its value is empty."
+        found["note"] = f"The key does not exist at revision {absent[0]:,}. {rest}".strip()
+    return found
+
+
+async def _compare(old: bytes, new: bytes) -> JSONObject:
     if old == new:
         return {"lines": [], "note": "Both revisions have the same value."}
-    texts = [readable(side) if side else "" for side in sides]
+    texts = _compared_text(old), _compared_text(new)
     if texts[0] is None or texts[1] is None:
         return {"lines": [], "note": f"Binary value: {len(old)} bytes before, {len(new)} after."}
     return await trio.to_thread.run_sync(changed_lines, texts[0], texts[1])
+
+
+def _compared_text(value: bytes) -> str | None:
+    """None for a binary value."""
+    text = readable(value)
+    return printable_json(text) if text and views_of(value)[0] == "json" else text
 
 
 async def search(cluster: Cluster, query: Query, send_line: Send) -> None:

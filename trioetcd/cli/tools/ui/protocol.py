@@ -24,6 +24,7 @@ JSON = (b"content-type", b"application/json")
 LINES = (b"content-type", b"application/x-ndjson")
 type JSONObject = dict[str, Any]  # is sent as JSON
 type Send = Callable[[JSONObject], Awaitable[None]]
+_GROUPED = re.compile(r"[0-9]{1,3}(?:,[0-9]{3})+")
 _GRPC_CODE = re.compile(r"rpc error: code = \w+ desc = ")
 
 
@@ -57,7 +58,9 @@ class Query:
 
 
 def query_of(request: HTTPRequest) -> Query:
-    pairs = parse_qsl(request.query, keep_blank_values=True, errors="surrogateescape")
+    """A query that is too long for an address is the body of a request with the method QUERY."""
+    text = text_of(bytes(request.body)) if request.method == "QUERY" else request.query
+    pairs = parse_qsl(text, keep_blank_values=True, errors="surrogateescape")
     return Query(tuple(pairs))
 
 
@@ -66,6 +69,11 @@ def number_of(text: str) -> int:
     if not (text.isascii() and text.isdigit() and len(text) < 20):
         raise Refusal(HTTPStatus.BAD_REQUEST, f"{text!r} is not a valid revision or number")
     return int(text)
+
+
+def ungrouped(text: str) -> str:
+    """The text without its commas, if it is a number as the page prints them, such as 2,030."""
+    return text.replace(",", "") if _GROUPED.fullmatch(text) else text
 
 
 def key_of(text: str) -> bytes:

@@ -7,7 +7,15 @@ from trioetcd.cli.ctl.arguments import parse_limits
 from trioetcd.cli.ctl.long_work import long_work
 from trioetcd.cli.errors import Misused
 from trioetcd.cli.tools.ui.cluster import Cluster
-from trioetcd.cli.tools.ui.protocol import JSONObject, Query, Refusal, key_of, text_field, text_of
+from trioetcd.cli.tools.ui.protocol import (
+    JSONObject,
+    Query,
+    Refusal,
+    key_of,
+    text_field,
+    text_of,
+    ungrouped,
+)
 from trioetcd.wire.errors import EtcdError, Status
 
 NO_LIMIT = "none"
@@ -40,7 +48,7 @@ async def set_quota(cluster: Cluster, body: JSONObject) -> JSONObject:
     if not size and not keys:
         raise Refusal(HTTPStatus.BAD_REQUEST, "A quota needs at least one limit.")
     try:
-        max_bytes, max_keys = parse_limits(size, keys)
+        max_bytes, max_keys = parse_limits(ungrouped(size), ungrouped(keys))
     except Misused as error:
         raise Refusal(HTTPStatus.BAD_REQUEST, error.text) from error
     async with long_work(cluster.session, "counting the keys"):

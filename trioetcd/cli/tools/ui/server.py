@@ -157,9 +157,9 @@ class Pages:
         match request.method, parts:
             case "GET", ["clusters"]:
                 return answer(self._about())
-            case "GET", [*name, what] if what in READS:
+            case "GET" | "QUERY", [*name, what] if what in READS:
                 return answer(await _run(READS, what, self._cluster(name), query_of(request)))
-            case "GET", [*name, what] if what in STREAMS:
+            case "GET" | "QUERY", [*name, what] if what in STREAMS:
                 return stream(partial(_run, STREAMS, what, self._cluster(name), query_of(request)))
             case "POST", [*name, what] if what in CHANGES:
                 self._check_change(request)

@@ -15,6 +15,7 @@ from trioetcd.cli.tools.ui.protocol import (
     refusal_of,
     text_field,
     text_of,
+    ungrouped,
 )
 from trioetcd.cli.tools.undo.plan import Change, Plan, Result, Selection
 from trioetcd.client import KeyValue
@@ -25,7 +26,7 @@ SHOWN_KEYS = 200
 async def preview(cluster: Cluster, query: Query) -> JSONObject:
     """The first changes that an undo would make, and the numbers of all."""
     try:
-        revision = _past(await revision_at(cluster.session, query.text("to")))
+        revision = _past(await revision_at(cluster.session, ungrouped(query.text("to"))))
     except Misused as error:
         raise Refusal(HTTPStatus.BAD_REQUEST, error.text) from error
     keys: list[JSONObject] = []
@@ -76,7 +77,13 @@ def _past(revision: int) -> int:
 
 def _numbers(plan: Plan, result: Result) -> JSONObject:
     left_out = sum(bool(change.why) for change in plan.changes)
-    return {"revision": plan.revision, "actions": plan.count(result), "left_out": left_out}
+    leased = plan.count(Result.LEASED).total()
+    return {
+        "revision": plan.revision,
+        "actions": plan.count(result),
+        "left_out": left_out,
+        "leased": leased,
+    }
 
 
 def _change_json(change: Change) -> JSONObject:

@@ -29,18 +29,24 @@ export function actionButton(properties, label) {
  *
  * `done(result)` is the sentence that reports the success.  A failure is shown in the element `said`,
  * with the buttons that `remedies(error)` returns; without that element, it floats above the view.
+ * The form around `said` is locked meanwhile.  If a success `closesForm`, it stays locked until then.
  */
-export async function act(cluster, what, request, { done, said = null, remedies = () => [] }) {
+export async function act(cluster, what, request, { done, said = null, remedies = () => [], closesForm = false }) {
   if (resting) return null;
+  const fields = said?.closest("form")?.querySelectorAll("input, textarea") ?? [];
+  const lock = (isLocked) => fields.forEach((field) => (field.readOnly = isLocked));
+  lock(true);
   const wake = rest();
   if (said) fill(said);
   showOutcome(null);
   try {
     const result = await change(cluster, what, request);
+    lock(closesForm);
     const text = done(result);
     if (text) showOutcome(el("p", {}, text));
     return result;
   } catch (error) {
+    lock(false);
     const isShown = said?.isConnected;
     const report = error.told?.is_unapplied
       ? notice("error", "Nothing was changed", error.message, isShown && remedies(error))

@@ -1,6 +1,6 @@
 // Questions to the page's own server, which alone speaks to clusters.
 
-import { toQuery } from "./text.js";
+import { isLong, toQuery } from "./text.js";
 
 export class Refused extends Error {
   constructor(status, told) {
@@ -40,16 +40,21 @@ async function lose(state) {
   }
 }
 
-const address = (cluster, what, parameters) => `/api/${encodeURIComponent(cluster)}/${what}${toQuery(parameters)}`;
+const address = (cluster, what) => `/api/${encodeURIComponent(cluster)}/${what}`;
+
+function get(cluster, what, parameters, signal) {
+  const query = toQuery(parameters);
+  return isLong(query) ? ask(address(cluster, what), { method: "QUERY", body: query.slice(1), signal }) : ask(address(cluster, what) + query, { signal });
+}
 
 export const clusters = async () => (await ask("/api/clusters")).json();
 
 export const read = async (cluster, what, parameters = {}, signal = undefined) =>
-  (await ask(address(cluster, what, parameters), { signal })).json();
+  (await get(cluster, what, parameters, signal)).json();
 
 export const change = async (cluster, what, told) =>
   (
-    await ask(address(cluster, what, {}), {
+    await ask(address(cluster, what), {
       method: "POST",
       headers: { "content-type": "application/json" },
       body: JSON.stringify(told),
@@ -61,7 +66,7 @@ export async function* stream(cluster, what, parameters, signal) {
   const ended = new AbortController();
   const either = AbortSignal.any([ended.signal, signal].filter(Boolean));
   try {
-    const response = await ask(address(cluster, what, parameters), { signal: either });
+    const response = await get(cluster, what, parameters, either);
     let rest = "";
     for await (const piece of pieces(response.body.getReader())) {
       const lines = (rest + piece).split("\n");

@@ -129,7 +129,7 @@ server.addEventListener("lost", () => {
   lost.hidden = false;
 });
 server.addEventListener("locked", () => {
-  const how = [" Its server has a new access token. Open the address that ", el("code", {}, "trioetcd ctl ui"), " has printed in another tab, and this tab continues."];
+  const how = [" Its server has a new access token. In another tab, open the address that ", el("code", {}, "trioetcd ctl ui"), " has printed. This tab then continues."];
   fill(lost, el("strong", {}, "This page is locked."), how);
   lost.hidden = false;
 });

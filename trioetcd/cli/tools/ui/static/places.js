@@ -2,21 +2,25 @@
 //
 //   /                               all clusters, if there are several
 //   /c/prod/keys?prefix=/app/&key=/app/name&revision=12
+//
+// Long parameters follow a # instead, which the browser does not send to the server.
 
-import { fromQuery, toQuery } from "./text.js";
+import { fromQuery, isLong, toQuery } from "./text.js";
 
 export const places = new EventTarget();
 
 export function here() {
   const [, start, cluster = "", view = "overview"] = location.pathname.split("/");
   const name = start === "c" ? decodeURIComponent(cluster) : "";
-  return { cluster: name, view: name ? view : "clusters", ...{ parameters: fromQuery(location.search) } };
+  return { cluster: name, view: name ? view : "clusters", ...{ parameters: fromQuery(location.search || location.hash) } };
 }
 
-export const address = (cluster, view, parameters = {}) =>
-  cluster ? `/c/${encodeURIComponent(cluster)}/${view}${toQuery(parameters)}` : "/";
+export function address(cluster, view, parameters = {}) {
+  const query = toQuery(parameters);
+  return cluster ? `/c/${encodeURIComponent(cluster)}/${view}${isLong(query) ? `#${query.slice(1)}` : query}` : "/";
+}
 
-const current = () => location.pathname + location.search;
+const current = () => location.pathname + location.search + location.hash;
 let shown = current();
 
 function arrive() {
@@ -61,5 +65,5 @@ addEventListener("click", (event) => {
   if (!link || event.defaultPrevented || link.origin !== location.origin || link.hasAttribute("download") || link.target) return;
   if (event.button || event.metaKey || event.ctrlKey || event.shiftKey || event.altKey) return;
   event.preventDefault();
-  go(link.pathname + link.search);
+  go(link.pathname + link.search + link.hash);
 });

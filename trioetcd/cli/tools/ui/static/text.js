@@ -2,11 +2,11 @@
 // server sends it; in addresses it is that byte again, so that every key has an address.
 
 const MAX_SHOWN = 400; // characters of a name
-const UNSEEN = /[\u0000-\u001f\u007f-\u009f\u00ad\u200b-\u200f\u2028-\u202e\u2060-\u206f\ufeff]/g;
+const UNSEEN = /[\u0000-\u001f\u007f-\u00a0\u00ad\u061c\u1680\u180e\u2000-\u200f\u2028-\u202f\u205f-\u206f\u3000\ufeff]/g;
 const LONE = /[\ud800-\udbff](?![\udc00-\udfff])|(?<![\ud800-\udbff])[\udc00-\udfff]/g;
 
-/** For people: what cannot be seen, or would turn the text around, is spelled out. */
-export function visible(text) {
+/** For people: what cannot be seen, looks like a space, or would turn the text around, is spelled out. */
+export function escaped(text) {
   return text
     .replace(LONE, (unit) => "\\x" + (unit.charCodeAt(0) & 0xff).toString(16).padStart(2, "0"))
     .replace(UNSEEN, (unit) => {
@@ -15,7 +15,15 @@ export function visible(text) {
     });
 }
 
-/** The same, of a name in a list: keys may be as long as values. */
+const spelled = (spaces) => "\\x20".repeat(spaces.length);
+
+/** The same, of a name.  Browsers drop spaces at its ends, and merge those in a row. */
+export const visible = (text) => escaped(text).replace(/ {2,}|^ | $/g, spelled);
+
+/** The same, of a value in an element that preserves spaces. */
+export const valueText = (text) => escaped(text).replace(/^ | $/g, spelled);
+
+/** Like `visible`, of a name in a list: keys may be as long as values. */
 export function brief(text) {
   const shown = visible(text.slice(0, MAX_SHOWN));
   return text.length > MAX_SHOWN ? shown + "…" : shown;
@@ -74,8 +82,11 @@ export function toQuery(parameters) {
   return pairs.length ? "?" + pairs.join("&") : "";
 }
 
+/** Servers refuse long addresses, and a key may have more than a megabyte. */
+export const isLong = (query) => query.length > 8000;
+
 export function fromQuery(search) {
-  const pairs = search.replace(/^\?/, "").split("&").filter(Boolean);
+  const pairs = search.replace(/^[?#]/, "").split("&").filter(Boolean);
   return Object.fromEntries(
     pairs.map((pair) => {
       const [, name, value] = pair.match(/^([^=]*)=?(.*)$/s);

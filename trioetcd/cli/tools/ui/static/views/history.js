@@ -3,7 +3,7 @@
 import { isAbort, read, stream } from "../api.js";
 import { el, fill, notice, unknown } from "../dom.js";
 import { go } from "../places.js";
-import { brief, moment, number, since, size } from "../text.js";
+import { brief, moment, number, since, size, valueText } from "../text.js";
 import { undoForm } from "./undo.js";
 
 /**
@@ -47,8 +47,10 @@ export async function showHistory({ cluster, parameters, body, signal, key, to, 
   });
   // Just before the version that followed the old one: other keys of a prefix may be younger than that.
   const isOnAnotherPage = (hasOlder && older < versions[0].revision) || (parameters.last && older >= last);
-  const next = isOnAnotherPage ? older + 1 : (versions.find((one) => one.revision > older)?.revision ?? last);
-  if (versions.length) difference.after(undoForm({ cluster, signal, write }, key, next - 1, again));
+  const next = isOnAnotherPage ? older + 1 : (versions.find((one) => one.revision > older)?.revision ?? null);
+  // No version follows the current one.  Unless the user has chosen it, its creation can be undone.
+  const undone = next ?? (!parameters.old && versions[0]?.version === 1 ? last : null);
+  if (versions.length) difference.after(undoForm({ cluster, signal, write }, key, undone && undone - 1, again));
   if (versions.length) addChanges(rows, reasons, { cluster, key, signal }, versions);
   if (versions.length) await compare(difference, cluster, key, older, newer, signal);
 }
@@ -58,7 +60,7 @@ function row(told, to) {
   const choice = (name) => el("td", {}, el("input", { type: "radio", name, value: String(revision), "aria-label": `${name} side: revision ${revision}` }));
   const rest = told.deleted
     ? [el("td", { colspan: 3, class: "muted deletion" }, "deleted")]
-    : [el("td", {}, number(told.version)), el("td", {}, size(told.size)), el("td", { class: "excerpt" }, el("bdi", {}, told.text))];
+    : [el("td", {}, number(told.version)), el("td", {}, size(told.size)), el("td", { class: "excerpt" }, el("bdi", {}, valueText(told.text)))];
   const link = told.deleted ? number(revision) : el("a", { href: to({ revision }) }, number(revision));
   return el("tr", { "data-revision": revision }, choice("old"), choice("new"), el("td", {}, link), el("td", {}, el("div", { class: "when" }), el("div", { class: "who" })), rest);
 }

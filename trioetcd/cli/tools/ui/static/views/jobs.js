@@ -5,7 +5,7 @@ import { el, fill, notice } from "../dom.js";
 import { address, go } from "../places.js";
 import { prefixLinks } from "./prefixes.js";
 import { keepShown } from "./refreshing.js";
-import { moment, visible } from "../text.js";
+import { escaped, moment, visible } from "../text.js";
 
 /**
  * Keep a view up to date.  `load()` reads its data, and `draw(data, button)` makes its elements.
@@ -43,11 +43,11 @@ function selection(cluster, view, parameters) {
   return el("form", { class: "bar-line", onsubmit }, namespace, name, el("button", { type: "submit" }, "Show"));
 }
 
-/** Text from an application, such as a name or a value. */
+/** Text from an application, such as a name. */
 export const quoted = (text) => el("bdi", { class: "quoted" }, visible(text));
 
 /** Like `quoted`, with line breaks and indentation. */
-export const errorText = (text) => el("bdi", { class: "quoted multiline" }, text.replaceAll("\r\n", "\n").replace(/[^\n\t]+/g, visible));
+export const errorText = (text) => el("bdi", { class: "quoted multiline" }, text.replaceAll("\r\n", "\n").replace(/[^\n\t]+/g, escaped));
 
 // With the browser's zone, which may differ from a schedule's.
 export const time = (seconds, otherwise = "–") => (seconds === null ? otherwise : moment(seconds));

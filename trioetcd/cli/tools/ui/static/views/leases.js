@@ -4,7 +4,7 @@ import { read } from "../api.js";
 import { MAX_NESTED, bounded, el, fill, notice, omitted, table } from "../dom.js";
 import { address } from "../places.js";
 import { keepShown } from "./refreshing.js";
-import { brief, duration, number, plural, since, visible } from "../text.js";
+import { brief, duration, number, plural, since, valueText, visible } from "../text.js";
 
 const HOLDS = { lock: "holds it", semaphore: "holds a slot", "read lock": "reads", "write lock": "writes" };
 const WANTS = { "read lock": "to read", "write lock": "to write" };
@@ -17,14 +17,21 @@ export function leases({ cluster, main, signal }) {
     const revision = told.locks.flatMap((line) => line.places.filter((place) => place.holds).map((place) => place.since)).slice(0, 20);
     return revision.length ? { ...told, ...(await read(cluster, "times", { revision }, signal)) } : told;
   };
-  keepShown(signal, body, "The leases", load, (told) => [locks(told, cluster), unsearched(told), leaseList(told, cluster)]);
+  keepShown(signal, body, "The leases", load, (told) => [ownOnly(told), locks(told, cluster), unsearched(told), noProcess(told), leaseList(told, cluster)]);
 }
 
 /** Locks are found by their leases, so a lease that was not read may hide one. */
 const unsearched = ({ unsearched: count }) => count > 0 && omitted(`${plural(count, "lease was", "leases were")} not searched for locks`, "locks");
 
-function locks({ locks: lines, times = {}, unsearched: skipped }, cluster) {
-  const none = skipped ? "No locks were found, but not all leases were searched" : "No locks are held";
+function ownOnly({ is_own: isOwn, is_cut: isCut }) {
+  const cut = isCut ? " Those prefixes have too many keys to search them all." : "";
+  return isOwn && omitted(`Only the leases and locks under this user's prefixes are shown, because the user may not read the others.${cut}`);
+}
+
+const noProcess = ({ why_no_process: reasons }) => reasons.length > 0 && el("p", { class: "muted" }, `Some processes are unknown: ${reasons.join("; ")}.`);
+
+function locks({ locks: lines, times = {}, unsearched: skipped, is_own: isOwn }, cluster) {
+  const none = skipped || isOwn ? "No locks were found, but not all leases were searched" : "No locks are held";
   if (!lines.length) return notice("empty", none, "Locks, semaphores and elections appear here while a client holds them or waits for them.");
   return bounded(lines, MAX_NESTED, "locks", (some) => el("section", { "aria-label": "Locks and elections", class: "columns locks" }, some.map((line) => lock(line, cluster, times))));
 }
@@ -41,7 +48,7 @@ function lock({ name, places, count }, cluster, times) {
     const verb = kind === "election" ? "leads" : HOLDS[place.kind];
     return el("div", { class: "holder" }, el("span", { class: "dot good" }), who(place, cluster), el("span", { class: "muted" }, [verb, `asked for it ${asked}`, left(place)].filter(Boolean).join("; ")));
   };
-  const waiter = (place) => el("li", {}, who(place, cluster), " ", el("span", { class: "muted" }, [WANTS[place.kind], left(place)].filter(Boolean).join("; ")));
+  const waiter = (place) => el("li", {}, who(place, cluster), el("span", { class: "muted" }, ` · ${[WANTS[place.kind] ?? "waits", left(place)].filter(Boolean).join("; ")}`));
   return el(
     "section",
     { class: "card lock", "data-key": name },
@@ -59,7 +66,7 @@ function kindOf(places) {
 }
 
 const who = (place, cluster) =>
-  el("a", { href: address(cluster, "keys", { key: place.key }), title: visible(place.key) }, el("bdi", {}, [place.text, place.process].filter(Boolean).join(" on ") || `lease ${place.lease}`));
+  el("a", { href: address(cluster, "keys", { key: place.key }), title: visible(place.key) }, el("bdi", { class: "multiline" }, [valueText(place.text), place.process].filter(Boolean).join(" on ") || `lease ${place.lease}`));
 
 /** A lease that is kept alive starts over again and again. */
 const left = (place) => (place.remaining === undefined ? "" : `${duration(place.remaining)} left of ${duration(place.ttl)}`);

@@ -4,7 +4,7 @@ import { Refused, isAbort, read } from "../api.js";
 import { chart } from "./charts.js";
 import { copyable, el, fill, notice, omitted, patch, prose, unknown } from "../dom.js";
 import { address } from "../places.js";
-import { brief as briefName, milliseconds, number, size, visible } from "../text.js";
+import { brief as briefName, escaped, milliseconds, number, size, visible } from "../text.js";
 
 const LOOK_MS = 2500; // the server looks every 5 s
 const HEALTH_MS = 5000;
@@ -150,7 +150,7 @@ function remarks(told, cluster, most) {
   const lines = [
     isFine && el("p", { class: "fine" }, el("span", { class: "dot good" }), told.unchecked.length ? "Nothing is wrong with the members." : "Nothing is wrong."),
     advice.length > 0 && findings(advice, "Advice", cluster, most),
-    ...told.unchecked.map((text) => el("p", { class: "unchecked muted" }, visible(text))),
+    ...told.unchecked.map((text) => el("p", { class: "unchecked muted" }, escaped(text))),
   ];
   return lines.some(Boolean) && el("div", { class: "remarks" }, lines);
 }

@@ -4,7 +4,7 @@ import { read } from "../api.js";
 import { MAX_ROWS, bounded, el, notice, omitted, table, unknown } from "../dom.js";
 import { errorText, jobView, quoted, time } from "./jobs.js";
 import { address } from "../places.js";
-import { brief, duration, number, size } from "../text.js";
+import { brief, duration, number, size, valueText } from "../text.js";
 
 export function queues(place) {
   const { cluster, parameters, signal } = place;
@@ -25,9 +25,9 @@ function unused({ name, other_keys: others }, { cluster, parameters: { namespace
 function delayedItems({ delayed, has_more_delayed: hasMore }, { cluster, parameters: { namespace = "" } }) {
   const error = (one) => (one.error ? errorText(one.error) : one.attempts ? [unknown(), el("span", { class: "muted" }, "; see the worker's log")] : "–");
   const item = (one) => el("a", { href: address(cluster, "keys", { key: namespace + one.key }) }, "Show the value");
-  const rows = delayed.map((one) => [time(one.due || null), number(one.attempts), error(one), item(one)]);
+  const rows = delayed.map((one) => [one.is_running ? "running now" : time(one.due || null), number(one.attempts), error(one), item(one)]);
   const columns = ["Next attempt", "Failed attempts", "Error", "Item"];
-  return el("section", { class: "card stack", "data-key": "delayed" }, el("h2", {}, "Delayed items"), table(columns, rows, delayed.map((one) => one.key)), hasMore && omitted(`Only ${rows.length} are shown, first those whose errors are stored.`));
+  return el("section", { class: "card stack", "data-key": "delayed" }, el("h2", {}, "Delayed and retried items"), table(columns, rows, delayed.map((one) => one.key)), hasMore && omitted(`Only ${rows.length} are shown, first those whose errors are stored.`));
 }
 
 function counts(all, { cluster, parameters: { namespace } }) {
@@ -54,13 +54,14 @@ function ownership(owners, { cluster, parameters: { namespace = "", name, chosen
   return { note: notice("choice", "The queue of these letters is uncertain", detail, links) };
 }
 
-function deadLetters({ letters, more, owners }, place, button) {
+function deadLetters({ letters, more, owners, prefix }, place, button) {
   const { cluster, parameters, write } = place;
   const { mayRequeue, note } = ownership(owners, place);
   const rows = letters.map((one) => {
     const request = { name: parameters.name, id: one.id };
-    const value = [quoted(one.value), one.is_cut && el("span", { class: "muted" }, `… (${size(one.size)})`)];
-    const changes = [mayRequeue && button("Requeue", "requeue", { ...request, chosen: Boolean(parameters.chosen) }, `The letter ${one.id} was requeued.`), " ", button("Discard", "discard", request, `The letter ${one.id} was discarded.`, "Delete this dead letter?")];
+    const whole = el("a", { href: address(cluster, "keys", { key: prefix + one.id }) }, "Show the whole value");
+    const value = [el("bdi", { class: "quoted multiline" }, valueText(one.value)), one.is_cut && [el("span", { class: "muted" }, `… (${size(one.size)}) `), whole]];
+    const changes = [mayRequeue && button("Requeue", "requeue", { ...request, chosen: Boolean(parameters.chosen) }, `The letter ${one.id} was requeued.`), " ", button("Discard", "discard", request, `The letter ${one.id} was discarded.`, `Delete the dead letter ${one.id}?\n\n${brief(one.value)}`)];
     return [el("span", { class: "mono" }, one.id), time(one.time, unknown()), number(one.attempts), errorText(one.error), value, ...(write ? [changes] : [])];
   });
   const page = (text, after) => el("a", { class: "button small", href: address(cluster, "queues", { ...parameters, after }) }, text);

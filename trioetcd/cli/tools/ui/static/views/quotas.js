@@ -20,7 +20,10 @@ export function quotas({ cluster, main, signal, write }) {
 }
 
 function list(all, cluster, write) {
-  const remove = (prefix) => act(cluster, "remove-quota", { prefix }, { done: () => `The quota of “${brief(prefix)}” was removed.` });
+  const remove = (prefix) => {
+    const what = `quota of ${prefix ? `“${brief(prefix)}”` : "all keys"}`;
+    if (confirm(`Remove the ${what}?`)) act(cluster, "remove-quota", { prefix }, { done: () => `The ${what} was removed.` });
+  };
   const rows = all.map(({ prefix, ...one }) => [
     el("a", { class: "quoted", href: address(cluster, "keys", { prefix }) }, el("bdi", {}, prefix ? visible(prefix) : "all keys")),
     use(one.used_bytes, one.max_bytes, size),

@@ -4,7 +4,7 @@ import { isAbort, stream } from "../api.js";
 import { el, fill, notice, unknown } from "../dom.js";
 import { address, go } from "../places.js";
 import { crumbLinks, deniedNotice, onlyReadable } from "./prefixes.js";
-import { brief, number, plural, size } from "../text.js";
+import { brief, moment, number, plural, size } from "../text.js";
 
 /** `parameters`: prefix and separator. */
 export function space({ cluster, parameters, main, signal }) {
@@ -48,13 +48,13 @@ async function measure(body, cluster, parameters, signal) {
   const bar = el("progress", { "aria-label": "Keys read" });
   fill(body, el("div", { class: "searching" }, bar, el("p", { class: "muted", role: "status" }, "Reading the keys…")));
   for await (const told of stream(cluster, "space", parameters, signal)) {
-    if (!told.progress) return told;
+    if (!told.progress) return { ...told, at: Date.now() / 1000 };
     if (told.progress.total) Object.assign(bar, { max: told.progress.total, value: told.progress.done });
   }
   throw new Error("The page's server has stopped.");
 }
 
-function facts({ total, database, compaction, why_no_history: why }, prefix) {
+function facts({ at, total, database, compaction, why_no_history: why }, prefix) {
   const listed = [
     ["Keys", number(total.keys)],
     ["Live", size(total.live_bytes)],
@@ -65,6 +65,7 @@ function facts({ total, database, compaction, why_no_history: why }, prefix) {
   ];
   return [
     el("dl", { class: "facts" }, listed.map(([name, value]) => el("div", {}, el("dt", {}, name), el("dd", {}, value)))),
+    el("p", { class: "muted" }, `Measured at ${moment(at)}.`),
     why && el("p", { class: "muted" }, `The history is unknown: ${why}.`),
     !database && el("p", { class: "muted" }, "The size of the database is unknown, because this user may not ask for it."),
   ];

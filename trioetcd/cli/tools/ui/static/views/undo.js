@@ -3,18 +3,20 @@
 import { act, ask } from "../actions.js";
 import { isAbort, read } from "../api.js";
 import { el, fill, notice, omitted } from "../dom.js";
-import { brief, number, plural, visible } from "../text.js";
+import { brief, escaped, number, plural, valueText, visible } from "../text.js";
 
 const ACTIONS = ["create", "update", "delete"];
+const LEASED = "include keys attached to active leases";
 
-/** A form that begins with a key and the revision to go back to; `done` is called after a change. */
+/** A form that begins with a key and the revision to go back to, or null; `done` is called after a change. */
 export function undoForm({ cluster, signal, write }, key, revision, done) {
   const how = el("select", { "aria-label": "What to undo" }, el("option", { value: "key" }, "Only the key"), el("option", { value: "prefix" }, "Keys that begin with"));
   const leased = el("input", { type: "checkbox" });
   const prefix = el("input", { value: key, "aria-label": "Key or prefix to undo", spellcheck: "false", required: true });
-  const to = el("input", { value: String(revision), "aria-label": "Revision or time", placeholder: "10m-ago", spellcheck: "false", required: true });
+  const to = el("input", { value: String(revision ?? ""), "aria-label": "Revision or time", placeholder: "10m-ago", spellcheck: "false", required: true });
   const typed = prefix.value; // a field drops line breaks
-  const said = el("div", { class: "said" });
+  const nothing = revision === null && el("p", { class: "muted" }, "The old side is the key's current version, so there is nothing to undo. Choose an older version, or enter a revision or a time.");
+  const said = el("div", { class: "said" }, nothing);
   let asking = new AbortController();
   const forget = () => (asking.abort(), (asking = new AbortController()), fill(said));
 
@@ -32,8 +34,9 @@ export function undoForm({ cluster, signal, write }, key, revision, done) {
   }
 
   function offer(plan, chosen) {
-    const listed = keys(plan, total(plan) + plan.left_out);
-    if (!total(plan)) return fill(said, listed, el("p", {}, `There is nothing to put back to revision ${number(plan.revision)}.`));
+    const hint = plan.leased > 0 && el("p", {}, `To put back ${plural(plan.leased, "key")} with an active lease, select “${LEASED}” above.`);
+    const listed = [keys(plan, total(plan) + plan.left_out), hint];
+    if (!total(plan)) return fill(said, listed, el("p", {}, `${plan.left_out ? "Nothing would be" : "There is nothing to"} put back to revision ${number(plan.revision)}.`));
     const what = chosen.exact ? "the key" : `${plural(total(plan), "key")} that begin${total(plan) === 1 ? "s" : ""} with`;
     const title = `Put ${what} “${visible(chosen.prefix)}” back to revision ${number(plan.revision)}`;
     const planned = numbers(plan, (action) => `to ${action}`);
@@ -57,7 +60,7 @@ export function undoForm({ cluster, signal, write }, key, revision, done) {
     else done();
   }
 
-  const fields = el("div", { class: "bar-line" }, how, el("label", { class: "wide" }, prefix), el("label", {}, "back to", to), el("label", {}, leased, "include keys attached to active leases"), el("button", { "data-focus": "preview" }, "Show what would change"));
+  const fields = el("div", { class: "bar-line" }, how, el("label", { class: "wide" }, prefix), el("label", {}, "back to", to), el("label", {}, leased, LEASED), el("button", { "data-focus": "preview" }, "Show what would change"));
   return el("form", { class: "undo", onsubmit: preview, oninput: forget }, el("h3", {}, "Undo"), fields, said);
 }
 
@@ -70,14 +73,14 @@ function numbers({ actions, left_out }, word) {
 
 function keys({ keys: shown }, count) {
   if (!shown.length) return null;
-  const value = (label, text) => el("td", { class: "excerpt", "data-label": label }, text === null ? "–" : el("bdi", {}, text));
+  const value = (label, text) => el("td", { class: "excerpt", "data-label": label }, text === null ? "–" : el("bdi", {}, valueText(text)));
   const rows = shown.map((one) =>
     el(
       "tr",
       {},
       el("td", {}, el("span", { class: `tag ${one.why ? "warning" : `${one.action}d`}` }, one.why ? "left out" : one.action)),
       el("td", { class: "key" }, el("bdi", {}, brief(one.key))),
-      one.why ? el("td", { colspan: 2, class: "muted why" }, visible(one.why)) : [value("Now", one.now), value("Then", one.then)],
+      one.why ? el("td", { colspan: 2, class: "muted why" }, escaped(one.why)) : [value("Now", one.now), value("Then", one.then)],
     ),
   );
   const head = el("tr", {}, ["Change", "Key", "Now", "Then"].map((name) => el("th", { scope: "col" }, name)));

@@ -17,8 +17,12 @@ export async function showKey(place, isSameKey) {
   const { cluster, prefix, find, parameters, detail, signal } = place;
   const { key, revision } = parameters;
   const to = (more) => address(cluster, "keys", { prefix, find, key, ...more });
+  place.following?.abort();
+  place.following = new AbortController();
+  const following = AbortSignal.any([signal, place.following.signal]);
   if (!isSameKey) fill(detail, heading(place), notice("loading", "Reading the key…"));
   let told;
+  let absentAt;
   try {
     told = await read(cluster, "key", { key, revision }, signal);
   } catch (error) {
@@ -35,6 +39,7 @@ export async function showKey(place, isSameKey) {
       fill(detail, heading(place), notice("error", "The key cannot be read", reasonOf(error), again));
       return;
     }
+    absentAt = error.told.revision;
   }
   const tab = parameters.tab === "history" ? "history" : "value";
   const tabs = el(
@@ -47,11 +52,15 @@ export async function showKey(place, isSameKey) {
   const body = el("div", { class: "body" });
   const tools = el("div", { class: "tools" });
   fill(detail, heading(place), told && factsOf(told), el("div", { class: "bar-line" }, tabs, tools), news, body);
+  const hear = ({ events = [] }) => {
+    if (!events.length) return;
+    if (told) told.isDeleted = events.at(-1).kind === "delete";
+    tellNews(news, events.at(-1), place, tab);
+  };
+  if (!revision) follow(cluster, "key", key, (told?.revision ?? absentAt) + 1, hear, following);
   if (tab === "history") return showHistory({ ...place, body, to, key, again: () => showKey(place, true) });
   if (revision) {
     fill(news, el("p", {}, `As it was at revision ${number(revision)}. `, el("a", { href: to({}) }, "Show it as it is now")));
-  } else {
-    follow(cluster, "key", key, told.revision + 1, (line) => line.events?.length && tellNews(news, line.events.at(-1), place), signal);
   }
   const view = told.views.includes(parameters.as) ? parameters.as : told.views[0];
   const views = told.views.map((name) => el("a", { href: to({ revision, as: name }), "aria-current": name === view && "true" }, VIEWS[name]));
@@ -86,9 +95,10 @@ function factsOf(told) {
   return el("dl", { class: "facts compact" }, facts.map(([name, value]) => el("div", {}, el("dt", {}, name), el("dd", {}, value))));
 }
 
-function tellNews(news, event, place) {
+function tellNews(news, event, place, tab) {
+  const label = tab === "history" ? "Update the history" : event.kind === "delete" ? "Close the old value" : "Show the new value";
   const what = event.kind === "delete" ? "This key was deleted" : "This key has changed";
-  patch(news, el("p", {}, `${what} at revision ${number(event.revision)}. `, el("button", { class: "small", onclick: () => mayDiscard() && showKey(place, true) }, event.kind === "delete" ? "Close the old value" : "Show the new value")));
+  patch(news, el("p", {}, `${what} at revision ${number(event.revision)}. `, el("button", { class: "small", onclick: () => mayDiscard() && showKey(place, true) }, label)));
 }
 
 /** The value as far as it was asked for: each piece is text of its own. */
@@ -136,18 +146,21 @@ function changeButtons(place, told, body) {
 }
 
 /** The editor has the stored text, and saves exactly what it shows. */
-function showEditor(place, body, { key, revision }, text) {
+function showEditor(place, body, told, text) {
+  const { key, revision } = told;
   const field = el("textarea", { "aria-label": "New value", spellcheck: "false", value: text });
   const said = el("div", { class: "said" });
   let base = revision;
   const save = async () => {
-    if (field.value === text && base === revision) {
+    if (field.value === text && base === revision && !told.isDeleted) {
       showOutcome(el("p", {}, "The value was not edited, so nothing was saved."));
       return showKey(place, true);
     }
-    const remedies = (error) => conflictButtons(error, place, base, "Overwrite", (now) => ((base = now), check()));
+    const again = (now) => ((base = now), check());
+    const create = () => actionButton({ class: "small", onclick: () => again(0) }, told.lease ? "Create it again, without a lease" : "Create it again");
+    const remedies = (error) => (error.told.conflict === null ? create() : conflictButtons(error, place, base || revision, "Overwrite", again));
     const done = (result) => `Saved at revision ${number(result.revision)}.`;
-    if (!(await act(place.cluster, "put", { key, value: field.value, revision: base }, { said, done, remedies }))) return;
+    if (!(await act(place.cluster, "put", { key, value: field.value, revision: base }, { said, done, remedies, closesForm: true }))) return;
     markSaved();
     showKey(place, true);
   };
@@ -160,6 +173,7 @@ function showEditor(place, body, { key, revision }, text) {
     fill(said, notice("error", "The old value is JSON, but the new one is not valid JSON", flaw, anyway));
   };
   const format = () => {
+    if (field.readOnly) return;
     const flaw = jsonFlaw(field.value);
     fill(said, flaw && notice("error", "Only valid JSON can be formatted", flaw));
     if (!flaw) field.value = indented(field.value);
@@ -205,7 +219,7 @@ export function newKey({ cluster, prefix, detail }) {
     event.preventDefault();
     const key = name.value;
     const done = (result) => `Created at revision ${number(result.revision)}.`;
-    if (!(await act(cluster, "put", { key, value: value.value, revision: 0 }, { said, done }))) return;
+    if (!(await act(cluster, "put", { key, value: value.value, revision: 0 }, { said, done, closesForm: true }))) return;
     markSaved();
     if (form.isConnected) go(address(cluster, "keys", { prefix, key }));
   });

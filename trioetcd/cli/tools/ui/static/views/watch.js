@@ -6,7 +6,7 @@ import { markButton } from "../marks.js";
 import { address, go } from "../places.js";
 import { deniedNotice } from "./prefixes.js";
 import { Recording } from "./recording.js";
-import { brief, moment, number, plural, size, timeOfDay } from "../text.js";
+import { brief, moment, number, plural, size, timeOfDay, valueText } from "../text.js";
 
 const MAX_ROWS = 1000;
 let eventCount = 0;
@@ -148,6 +148,6 @@ function row(event, cluster, prefix) {
     el("td", { "data-label": "Revision" }, number(event.revision)),
     el("td", {}, el("span", { class: `tag ${kind}` }, kind)),
     el("td", { class: "key" }, el("a", { href: address(cluster, "keys", to) }, el("bdi", {}, brief(event.key)))),
-    el("td", { class: "excerpt" }, event.text && [el("bdi", {}, event.text), event.size > 1000 && el("span", { class: "muted" }, ` ${size(event.size)}`)]),
+    el("td", { class: "excerpt" }, event.text && [el("bdi", {}, valueText(event.text)), event.size > 1000 && el("span", { class: "muted" }, ` ${size(event.size)}`)]),
   );
 }
