@@ -5,8 +5,7 @@ it is still installed itself.  The handler cancels a task, and raises KeyboardIn
 Ctrl-C.  So the asyncio client replaces it while it works on Trio's state.
 """
 
-# This runs for each step of Trio, and the functions of `signal` take several times as long.
-from _signal import SIGINT, getsignal, raise_signal, signal  # type: ignore[import-not-found]
+from signal import SIGINT, getsignal, raise_signal, signal
 from threading import current_thread, main_thread
 from types import FrameType
 from typing import Any, ClassVar, Self
