@@ -2,6 +2,7 @@
 
 import datetime
 import os
+import re
 import shutil
 import signal
 from pathlib import Path
@@ -210,6 +211,15 @@ def test_a_machine_of_0_12_gets_new_units_and_certificates_but_no_other_settings
     assert "RestartPreventExitStatus" in host.path(SERVICE_FILE).read_text()
     append(folder / "etcd.env", f"{QUOTA}=7")
     install(host, folder)
+
+
+def test_a_unit_that_was_pointed_at_an_older_program_is_no_edit(host, folder):
+    unit = host.path(SERVICE_FILE)
+    text = unit.read_text()
+    unit.write_text(re.sub(r"/\S*/trioetcd ", "/opt/old/bin/trioetcd ", text))
+    assert unit.read_text() != text
+    install(host, folder)
+    assert unit.read_text() == text
 
 
 def test_a_folder_of_another_member_machine_or_cluster_is_refused(host, folder, run, monkeypatch):

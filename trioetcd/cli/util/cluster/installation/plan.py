@@ -157,7 +157,7 @@ def _check_identity(folder: Folder, before: Variables, installed: Mapping[str, b
         raise CommandFailed(
             "this machine does not trust the folder's CAs, so the folder is another cluster's, or "
             "older than the CAs: write it again with `trioetcd util cluster update` in this "
-            "setup directory"
+            "cluster's setup directory"
         )
     urls = ("ETCD_INITIAL_ADVERTISE_PEER_URLS", "ETCD_ADVERTISE_CLIENT_URLS")
     hosts = re.findall(r"://\[?([^,\]]*)\]?:\d+", ",".join(before.get(one, "") for one in urls))
@@ -210,7 +210,7 @@ def _file_change(
         return Change(path, "changed")
     if path.endswith(".pem"):
         return Change(path, f"valid until {inspect(new).ends:%Y-%m-%d}")
-    if path.startswith(UNIT_DIRECTORY) and record is None:
+    if path.startswith(UNIT_DIRECTORY) and is_edit:
         is_edit = _as_in_0_12(old) != _as_in_0_12(new)
     return Change(path, "changed", is_edit)
 
