@@ -205,7 +205,7 @@ def test_a_machine_of_0_12_gets_new_units_and_certificates_but_no_other_settings
     renew(folder)
     text = (folder / "etcd.env").read_text()
     append(folder / "etcd.env", f"{QUOTA}=7")
-    assert_refused(host, folder, f"no record: {QUOTA};")
+    assert_refused(host, folder, f"probably edited on this machine: {QUOTA};")
     (folder / "etcd.env").write_text(text)
     install(host, folder, Path("/home/alice/new/bin/trioetcd"))
     assert "RestartPreventExitStatus" in host.path(SERVICE_FILE).read_text()
@@ -342,9 +342,24 @@ def test_the_restart_logs_in_with_the_password_that_the_cluster_has(
     old = (folder / "root-password").read_text().strip()
     host.password = "new-secret" if is_changed_in_cluster else old
     change_everything(folder)
-    printed = install(host, folder, restart=True)
+    install(host, folder, restart=True, overwrite=not is_changed_in_cluster)
     assert host.starts == 2
-    assert ("does not have this root password" in printed) != is_changed_in_cluster
+
+
+@pytest.mark.parametrize("dry_run", [False, True])
+def test_an_outdated_folder_does_not_bring_its_password_back(host, folder, dry_run):
+    password = folder / "root-password"
+    old, host.password = password.read_text(), "new-secret"
+    password.write_text("new-secret\n")
+    install(host, folder)
+    password.write_text(old)
+    assert_refused(host, folder, "rejects the folder's root password", dry_run=dry_run)
+
+
+def test_a_cluster_that_does_not_respond_stops_no_new_password(host, folder):
+    (folder / "root-password").write_text("new-secret\n")
+    host.failing = "member list"
+    assert "root-password: changed" in install(host, folder)
 
 
 @pytest.mark.parametrize("force", [False, True])

@@ -119,6 +119,7 @@ class Run:
             self.say(f"kept as on this machine: {', '.join(plan.kept)}")
         if not options.overwrite:
             update.refuse_edits()
+            update.refuse_rejected_password()
         pending = update.pending()
         restarts = options.restart and bool(pending)
         if options.dry_run:
@@ -140,11 +141,6 @@ class Run:
 
     def _after_update(self, update: Update, restarts: bool) -> None:
         name, state = update.name, update.state
-        if update.has_unknown_password():
-            self.say(
-                "the cluster does not have this root password yet, so joins and hourly snapshots "
-                "fail: see `trioetcd manual security 'Change the root password'`"
-            )
         if self.options.restore:
             with ExitStack() as undo:
                 self._restore(update.caller, undo)

@@ -48,12 +48,26 @@ class Update:
 
     def refuse_edits(self) -> None:
         if edits := ", ".join(self.plan.edits):
-            has_record = RECORD_FILE in self._installed
-            why = "edited on this machine" if has_record else "different, and there is no record"
+            how = "edited" if RECORD_FILE in self._installed else "probably edited"
             raise CommandFailed(
-                f"{why}: {edits}; give the folder the same values with `trioetcd util cluster "
-                "update`, or add --overwrite to discard this machine's"
+                f"{how} on this machine: {edits}; to keep a setting, put it into shared.env and "
+                "run `trioetcd util cluster update`; to discard the edits, add --overwrite"
             )
+
+    def refuse_rejected_password(self) -> None:
+        """Only the cluster can tell whether the folder's password or the machine's is the newer."""
+        if PASSWORD_FILE not in self.plan.files or not self.state.serves:
+            return
+        try:
+            Cluster(self._service, [self._folder.files[PASSWORD_FILE]])
+        except WrongPassword as error:
+            raise CommandFailed(
+                "the cluster rejects the folder's root password: if the folder is outdated, copy "
+                "the current one; if the password is new, first give it to the cluster as in "
+                "`trioetcd manual security 'Change the root password'`"
+            ) from error
+        except CommandFailed:
+            pass  # a cluster that cannot check a login may need these very files
 
     def pending(self) -> list[str]:
         """The parts that the running member lacks once the plan is carried out."""
@@ -90,15 +104,6 @@ class Update:
             self._old_files = files.pop_all()
             undo.pop_all()
 
-    def has_unknown_password(self) -> bool:
-        """Whether the running cluster is known to reject a password that this run has written."""
-        if PASSWORD_FILE in self.plan.files and self.state.serves:
-            try:
-                Cluster(self._service, [self._folder.files[PASSWORD_FILE]])
-            except CommandFailed as error:
-                return isinstance(error, WrongPassword)
-        return False
-
     # -- The restart
 
     def restart(self, *, force: bool, say: Callable[[str], None]) -> None:
@@ -123,7 +128,7 @@ class Update:
 
     def _take_turn(self, stack: ExitStack, say: Callable[[str], None]) -> None:
         say(f"waiting until the cluster can do without {self.name}")
-        # The operator may change the cluster's password before or after the machines' files.
+        # With --overwrite, the machines may get a password before the cluster does.
         passwords = (self._folder.files[PASSWORD_FILE], self._installed.get(PASSWORD_FILE))
         try:
             cluster = Cluster(self._service, [*dict.fromkeys(filter(None, passwords))])
