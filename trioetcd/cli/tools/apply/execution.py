@@ -117,7 +117,7 @@ async def _read_prefixes(session: Session, desired: Desired, present: Present) -
                 if count > MAX_PRUNED_KEYS or size > MAX_PRUNED_BYTES:
                     raise Obstacle(
                         f"--prune would delete {count} keys or more, which is too much for one "
-                        "transaction; nothing was changed"
+                        "transaction; nothing was changed, so prune narrower prefixes first"
                     )
             elif not is_lookalike(kv):
                 present.spared += 1

@@ -13,6 +13,9 @@ from trioetcd.actors.backup.destination import BackupError
 from trioetcd.actors.backup.location import check_outside, parse_location
 from trioetcd.cli.errors import CommandFailed
 from trioetcd.cli.util.cluster.machines import CLIENT_PORT, METRICS_PORT, PEER_PORT, Machine
+from trioetcd.server.config.flag import variable
+from trioetcd.server.config.flags import BY_NAME
+from trioetcd.server.config.misspellings import misspelt_variables
 from trioetcd.server.config.root_password import FILE_FLAG, find_root_password
 from trioetcd.server.config.server import load
 from trioetcd.server.config.sources import ConfigError, Given
@@ -185,4 +188,9 @@ def _check(variables: Variables) -> None:
         raise CommandFailed(f"a member would refuse these settings: {error}") from error
     for remark in config.remarks:
         if unknown := remark.fields.get("environment_variable"):
-            raise CommandFailed(f"{unknown} is not a setting of `trioetcd serve`")
+            meant = misspelt_variables(variables).get(str(unknown))
+            hint = f"; did you mean {meant}?" if meant else ""
+            raise CommandFailed(f"{unknown} is not a setting of `trioetcd serve`{hint}")
+    for name in variables:
+        if "_" in name and (meant := f"ETCD_{name}") in map(variable, BY_NAME):
+            raise CommandFailed(f"{name} would have no effect; did you mean {meant}?")

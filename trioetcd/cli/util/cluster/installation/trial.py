@@ -53,10 +53,15 @@ async def _require_own_address(node: NodeSettings) -> None:
             return await _try_listening(Address(host))
         except NetworkError:
             continue
+    correction = (
+        f"run `trioetcd util cluster add --replace {node.name}=ADDRESS`"
+        if node.join
+        else "see `trioetcd manual install 'Start the members'`"
+    )
     raise CommandFailed(
         f"this is the folder of {node.name}, but {address.host} is not an address of this machine: "
         f"copy the right folder, or add --behind-nat if that address is forwarded to this machine; "
-        "if it is mistyped, see `trioetcd manual install 'Start the members'`"
+        f"if it is mistyped, {correction}"
     )
 
 
