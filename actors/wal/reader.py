@@ -100,6 +100,18 @@ def read_log(disk: Disk, directory: str, snapshot: SnapshotRecord, applied: int 
     return replace(reader.contents, segments=found)
 
 
+def read_whole_log(disk: Disk, directory: str, applied: int) -> LogContents:
+    """Read from the first entry on, for a replay up to `applied`.
+
+    Raises:
+        LogCorrupt: a record is damaged; names the file and offset.
+        SegmentsBroken: entries are missing, with their segment or because of a leader's snapshot.
+    """
+    found, reader = _segments(disk, directory), _WholeLogReader(applied)
+    _read(disk, directory, _Start(segments_after(found, 0)), reader)
+    return replace(reader.contents, segments=found)
+
+
 def read_past_damage(
     disk: Disk, directory: str, metadata: bytes, applied: SnapshotRecord
 ) -> LogContents | None:
@@ -356,3 +368,19 @@ class _LogReader:
                 raise _ImpossibleRecord(
                     f"the log's term does not match the snapshot of index {record.index}"
                 )
+
+
+class _WholeLogReader(_LogReader):
+    """Stops at a leader's snapshot, which stands in for entries that the replay would need."""
+
+    def __init__(self, replayed_through: int) -> None:
+        super().__init__(SnapshotRecord(0, 0), applied=0)  # no data are left out
+        self._replayed_through = replayed_through
+
+    def snapshot(self, record: SnapshotRecord) -> None:
+        terms = [entry.term for entry in self.contents.entries[record.index - 1 : record.index]]
+        if 0 < record.index <= self._replayed_through and terms != [record.term]:
+            raise SegmentsBroken(  # users see this only if that snapshot cannot be read
+                f"the log needs the snapshot at {record.index}: a file is missing or was replaced"
+            )
+        super().snapshot(record)

@@ -1,6 +1,7 @@
 """`trioetcd util verify`: what is whole is called so, and whatever is not is named."""
 
 import re
+import signal
 from contextlib import closing
 
 import pytest
@@ -9,7 +10,8 @@ from tests.cli.util.conftest import live
 from tests.interop.processes import running
 from tests.polling import until
 from tests.seams import open_node
-from trioetcd import NodeSettings
+from tests.system.cluster import cluster_of
+from trioetcd import NodeSettings, open_client
 from trioetcd.actors.backend.buckets import (
     AUTH_USERS,
     KEY,
@@ -97,6 +99,27 @@ def test_a_directory_verifies_after_crashes(run, tmp_path, commits_after):
         server.kill()
     done = run("verify", server.data_dir)
     assert (done.status, done.err) == (0, ""), done.err
+
+
+@pytest.mark.realtime
+@pytest.mark.parametrize("later_writes", [0, 5])
+async def test_a_follower_verifies_after_a_leaders_snapshot(run, tmp_path, later_writes):
+    flags = ["--snapshot-count=20", "--snapshot-catchup-entries=10"]
+    async with cluster_of("trioetcd", tmp_path, 3, flags) as cluster:
+        leader = await cluster.leader()
+        follower = await cluster.follower()
+        await follower.end(signal.SIGTERM)
+        async with open_client(f"127.0.0.1:{leader.client_port}") as client:
+            for count in (60, later_writes):
+                for number in range(count):
+                    await client.put(f"k{number}", "v")
+                if count == 60:
+                    follower.start()
+                await cluster.alike()
+        await follower.end(signal.SIGTERM)
+    done = run("verify", follower.home / "data")
+    assert (done.status, done.err) == (0, "")
+    assert "replayed from the snapshot on" in done.out
 
 
 def edit(data_dir, bucket: str, change) -> None:

@@ -2,7 +2,7 @@
 
 The replay starts from a base, the state before the log's first entry:
 
-- If the log has its first entry, the base is empty, and every bucket is compared.
+- If the log has all its entries, the base is empty, and every bucket is compared.
 - After a restore, the base is the restored rows, which are older than the first entry.
 - Otherwise the base is the database at the newest snapshot: the rows of keys up to that revision,
   with the present users, members and leases.  Replaying finds that revision: each entry makes one
@@ -48,7 +48,7 @@ from trioetcd.actors.raft.types import ConfState, Entry, EntryType, Snapshot, co
 from trioetcd.actors.snapshot import files
 from trioetcd.actors.snapshot.transfer import store_rows
 from trioetcd.actors.wal.disk import Disk
-from trioetcd.actors.wal.reader import LogContents, SnapshotUnknown, read_log
+from trioetcd.actors.wal.reader import LogContents, SnapshotUnknown, read_log, read_whole_log
 from trioetcd.actors.wal.records import SnapshotRecord
 from trioetcd.actors.wal.segments import LogCorrupt, SegmentsBroken
 from trioetcd.server.offline.progress import Progress
@@ -436,12 +436,12 @@ def verify(
     report = DirectoryReport()
     progress("reading the log", 0, 0)
     snapshots = list(_snapshots(disk, snap, report))
-    log = _read(disk, wal, snapshots, report, since_snapshot and bool(snapshots))
+    applied = int.from_bytes(engine.get(META, CONSISTENT_INDEX) or b"", "big")
+    log = _read(disk, wal, snapshots, applied, report, since_snapshot and bool(snapshots))
     check_rows(engine, report, progress)
     if log is None:
         return report
     start, last = log.snapshot.index, log.snapshot.index + len(log.entries)
-    applied = int.from_bytes(engine.get(META, CONSISTENT_INDEX) or b"", "big")
     # The log records its commit index only at times; applied entries are committed, too.
     committed = max(log.hard_state.commit, start, min(applied, last))
     report.log = LogExtent(start, last, committed, applied)
@@ -480,6 +480,7 @@ def _read(
     disk: Disk,
     wal: str,
     snapshots: Iterable[Snapshot],
+    applied: int,
     report: DirectoryReport,
     since_snapshot: bool,
 ) -> LogContents | None:
@@ -487,7 +488,7 @@ def _read(
     why_snapshot = "the check was asked to start from a snapshot"
     if not since_snapshot:
         try:
-            return _since_restore(disk, wal, read_log(disk, wal, SnapshotRecord(0, 0)))
+            return _since_restore(disk, wal, read_whole_log(disk, wal, applied))
         except LogCorrupt as error:
             report.fault(str(error))
             return None
