@@ -45,7 +45,7 @@ async def test_a_connected_clients_certificate_is_renewed_in_time(autojump_clock
 @pytest.mark.parametrize(
     ("days", "left", "is_due"),
     [
-        (1, 0.11, False),
+        (1, 0.2, False),  # the times count from the start of the run, which may be an hour ago
         (1, 0.09, True),
         (90, 10, False),
         (90, 8, True),
