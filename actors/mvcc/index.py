@@ -253,9 +253,7 @@ class KeyIndex:
         wanted = main, seal * 2 + is_deletion
         if _unpack_from(past, -_PAST_BYTES) == wanted:
             return True
-        for at in range(
-            _until(past, main) - 1, -1, -1
-        ):  # once, unless `main` changed the key twice
+        for at in reversed(range(_until(past, main))):  # once, unless `main` changed the key twice
             if (older := _unpack_from(past, at * _PAST_BYTES)) == wanted or older[0] < main:
                 return older == wanted
         return False
