@@ -50,6 +50,11 @@ async def test_create_writes_only_a_missing_key(client):
         await client.create("k", "", lease=lease)
 
 
+async def test_replace_names_the_call_for_an_absent_key(client):
+    with pytest.raises(TypeError, match="use `create`"):
+        await client.replace("k", "new", old=None)
+
+
 async def test_replace_needs_the_old_value_and_keeps_the_lease(client):
     assert await client.replace("k", "new", old="") is False
     lease = await client.grant_lease(60)

@@ -329,6 +329,8 @@ class KV:
         Raises:
             NotApplied, MaybeApplied: no server responded; see `trioetcd.errors`.
         """
+        if old is None:  # other clients mean an absent key by that
+            raise TypeError("`old` must be a value: use `create` for a key that does not exist")
         done = await self.txn([txn.key(key).value == old], [txn.put_keeping_lease(key, value)])
         return done.succeeded
 
