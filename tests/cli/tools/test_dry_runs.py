@@ -52,6 +52,8 @@ ARGUMENTS = {
 
 def test_every_command_with_a_dry_run_is_compared_with_all_its_switches():
     commands = [one for one in CTL.all_commands() + UTIL.all_commands() if "dry-run" in one.flags]
+    # This one needs a machine, so tests/cli/util/test_cluster_install_again.py compares it.
+    commands.remove(next(one for one in commands if one.path == ("cluster", "install")))
     assert {" ".join(one.path) for one in commands} == ARGUMENTS.keys()
     for command in commands:
         switches = {f"--{name}" for name, flag in command.flags.items() if flag.default is False}

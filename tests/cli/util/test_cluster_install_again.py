@@ -102,6 +102,18 @@ def test_an_update_gives_the_files_of_a_first_installation(host, folder, tmp_pat
     assert (tree(host.path("/etc")), host.starts) == (tree(other.path("/etc")), 1)
 
 
+@pytest.mark.parametrize("flags", ["", "overwrite", "restart", "restart force", "no_start"])
+def test_a_dry_run_reports_what_the_real_run_does(host, folder, flags):
+    change_everything(folder)
+    chosen, before = dict.fromkeys(flags.split(), True), tree(host.root)
+    planned, _, dry_rest = install(host, folder, dry_run=True, **chosen).partition("would update a")
+    assert (tree(host.root), host.starts) == (before, 1)
+    done, _, rest = install(host, folder, **chosen).partition("updated a")
+    assert QUOTA in done
+    assert planned == done
+    assert ("a would restart" in dry_rest) == ("restarted a" in rest) == ("restart" in flags)
+
+
 def test_a_dry_run_checks_the_new_files_with_the_services_variables(host, folder):
     change_everything(folder)
     host.drop_in_variables, before = '"A=b c" ETCD_NAME=overridden', tree(host.root)

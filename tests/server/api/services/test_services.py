@@ -388,7 +388,7 @@ async def test_writes_without_a_result_time_out(autojump_clock, node: RunningNod
         handed.append(call)
         return True
 
-    node.parts.raft.inbox.try_send = swallow
+    node.parts.raft.inbox.send_beyond_limit = swallow
     began = trio.current_time()
     assert await Caller(node).put(b"a") == "etcdserver: request timed out"
     assert 7.0 <= trio.current_time() - began <= 8.0
@@ -405,7 +405,7 @@ async def test_a_write_that_has_timed_out_is_forgotten_though_raft_may_answer(
         replies.append(call.reply)
         return True
 
-    node.parts.raft.inbox.try_send = swallow
+    node.parts.raft.inbox.send_beyond_limit = swallow
     client = Caller(node)
     assert await client.put(b"a") == "etcdserver: request timed out"
     client_is_there = weakref.ref(client)
