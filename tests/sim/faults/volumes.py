@@ -18,6 +18,8 @@ from trioetcd.actors.backend.buckets import KEY, MEMBERS
 from trioetcd.actors.kernel import ActorStopped
 from trioetcd.actors.wal.log_end import LogEnd
 
+NOTICE_SECONDS = 20.0  # in which a recovery from damage has shown, if there was one
+
 
 @asynccontextmanager
 async def losing_data(fault: Fault, among: Iterable[FaultyMember]) -> AsyncIterator[FaultyMember]:
@@ -53,11 +55,17 @@ async def flip_bits_of(fault: Fault, member: FaultyMember) -> None:
     fault.cluster.observer.look()  # or it would be the one to find the damage
     if member.node is node and member.flip_bit(MEMBERS):
         member.alter_rows()
+        index, noticed_by = node.parts.state.store.index, trio.current_time() + NOTICE_SECONDS
+
+        def is_gone() -> bool:
+            """A leader's snapshot may replace the database before anything has read the damage."""
+            return trio.current_time() > noticed_by and node.parts.state.store.index is not index
+
         fault.in_place.set()
         await until(lambda: member.node is not node or not member.is_intact, 1.0)
         if member.node is node and not fault.took_effect():
             node.parts.backend.suspect()
-        await until(lambda: fault.took_effect() or member.node is not node, math.inf)
+        await until(lambda: fault.took_effect() or member.node is not node or is_gone(), math.inf)
 
 
 async def truncate_log(fault: Fault) -> None:
