@@ -107,7 +107,7 @@ class DedicatedThread:
 
     async def __aexit__(self, *_: object) -> None:
         ended = trio.Event()
-        self._jobs.put(lambda: self._token.run_sync_soon(ended.set))
+        self._jobs.put(lambda: self._call_in_trio(ended.set))
         self._jobs.put(None)
         with trio.move_on_after(LEAVE_SECONDS, shield=True):
             await ended.wait()
@@ -118,13 +118,16 @@ class DedicatedThread:
         while (job := self._jobs.get()) is not None:
             job()
 
+    def _call_in_trio(self, function: Callable[..., object], *args: object) -> None:
+        with suppress(trio.RunFinishedError):  # the disk has answered after the end of the run
+            self._token.run_sync_soon(function, *args)
+
     async def run[T](self, function: Callable[..., T], *args: object) -> T:
         task = trio.lowlevel.current_task()
 
         def job() -> None:
             result = outcome.capture(function, *args)
-            with suppress(trio.RunFinishedError):  # the Trio run has ended
-                self._token.run_sync_soon(trio.lowlevel.reschedule, task, outcome.Value(result))
+            self._call_in_trio(trio.lowlevel.reschedule, task, outcome.Value(result))
 
         await trio.lowlevel.checkpoint_if_cancelled()
         self._jobs.put(job)

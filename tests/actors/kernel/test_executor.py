@@ -72,3 +72,20 @@ async def test_a_function_that_hangs_releases_the_event_loop_and_gives_its_outco
         assert await returning.value.finish() == 7
         with pytest.raises(ZeroDivisionError):
             await raising.value.finish()
+
+
+@pytest.mark.filterwarnings("error::pytest.PytestUnhandledThreadExceptionWarning")
+def test_a_thread_that_outlasts_its_run_ends_quietly():
+    released = threading.Event()
+
+    async def leave_it_behind():
+        async with DedicatedThread("test") as executor:
+            thread = executor.run_within(60, threading.current_thread)
+            with pytest.raises(StillRunning):
+                executor.run_within(0.001, released.wait)
+        return thread
+
+    thread = trio.run(leave_it_behind, clock=trio.testing.MockClock(autojump_threshold=0))
+    assert thread.is_alive()
+    released.set()
+    thread.join()
