@@ -135,12 +135,9 @@ def _etcd_trio() -> None:
 
 @pytest.fixture
 async def etcd_node(_etcd_trio: None) -> AsyncIterator[Node]:
-    from trioetcd.actors.kernel import InlineExecutor
     from trioetcd.embedding.trio_node import open_node
-    from trioetcd.server.node.seams import NodeSeams
 
-    seams = NodeSeams(password_worker=InlineExecutor())  # no clock jumps past a thread
-    async with open_node(_seams=seams) as node:
+    async with open_node() as node:
         yield node
 
 

@@ -19,7 +19,6 @@ from weakref import WeakKeyDictionary
 import trio
 
 from trioetcd.actors.backend.engine import MemoryEngine
-from trioetcd.actors.kernel import InlineExecutor
 from trioetcd.actors.wal.memory_disk import MemoryDisk
 from trioetcd.client.client import Client
 from trioetcd.client.opening import open_client
@@ -222,9 +221,7 @@ class Cluster:
     @asynccontextmanager
     async def _open(self, member: _Member) -> AsyncIterator[Node]:
         name = member.settings.name
-        seams = replace(
-            member.seams, network=_PeerNetwork(self, name), password_worker=InlineExecutor()
-        )
+        seams = replace(member.seams, network=_PeerNetwork(self, name))
         async with (
             open_node(member.settings, _seams=seams) as node,
             serve_clients(node._running, _client_url(name), network=self._network.host(name)),

@@ -23,6 +23,7 @@ from trioetcd.actors.kernel import (
 )
 from trioetcd.actors.kernel.executor import AbandoningExecutor
 from trioetcd.actors.wal.disk import Disk, RealDisk
+from trioetcd.process.clocks import is_time_virtual
 from trioetcd.server.api.services.auth import THREADS as PASSWORD_THREADS
 from trioetcd.server.audit import AuditFile
 from trioetcd.server.config.node_settings import NodeSettings
@@ -97,7 +98,7 @@ async def real_seams(
             given.disk or _disk(settings),
             await _executor("wal", settings, stack),
             await _executor("backend", settings, stack),
-            given.password_worker or ThreadExecutor(PASSWORD_THREADS),
+            given.password_worker or _password_executor(),
             given.rng or random.Random(),
             given.rng or random.SystemRandom(),
             time.time,
@@ -157,10 +158,17 @@ def _disk(settings: NodeSettings) -> Disk:
 
 
 async def _executor(name: str, settings: NodeSettings, stack: AsyncExitStack) -> TimedExecutor:
-    """A thread for disk access; a member in memory needs none."""
-    if settings.data_dir is None:
+    """A thread for disk access; a member in memory needs none.
+
+    A virtual clock would jump ahead while a thread works, and requests would time out.
+    """
+    if settings.data_dir is None or is_time_virtual():
         return InlineExecutor()
     return await stack.enter_async_context(DedicatedThread(name))
+
+
+def _password_executor() -> Executor:
+    return InlineExecutor() if is_time_virtual() else ThreadExecutor(PASSWORD_THREADS)
 
 
 def real_databases(settings: NodeSettings, log: Log | None = None) -> Databases:
