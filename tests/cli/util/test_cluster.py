@@ -221,6 +221,24 @@ def test_a_replacement_sets_every_earlier_file_aside(run, prod):
     assert "10.0.0.3:" not in (prod / "profiles.yaml").read_text()
 
 
+def test_the_steps_of_a_rebuild_are_the_guides(run, prod):
+    """`tests/docs` carries the guide's steps out, and checks the keys."""
+    printed = run("cluster", "add", "--replace", *THREE).out
+    assert "stop the old machines for good" in printed
+    steps = re.findall("run there as root: trioetcd util cluster (.*)", printed)
+    assert steps == ["install --restore infra1", "install infra2", "install infra3"]
+    assert "cluster install --restore ~/infra1" in (ROOT / "docs/operate/backup.md").read_text()
+    assert "if the cluster still runs, leave out --restore" in printed
+
+
+def test_only_a_rebuild_from_an_archive_is_told_to_restore(run, prod):
+    assert "restore" not in run("cluster", "add", "--replace", *THREE[:2]).out.lower()
+    (prod / "shared.env").write_text("")
+    printed = run("cluster", "add", "--replace", *THREE).out
+    assert "--restore" not in printed
+    assert "add --no-start, and see `trioetcd manual backup 'Restore a snapshot'`" in printed
+
+
 def test_a_mistaken_replacement_is_undone_by_copying_back_what_was_set_aside(run, prod):
     before = tree(prod)
     assert run("cluster", "add", "--replace", "infra3=10.0.0.4").status == 0

@@ -60,10 +60,10 @@ def create(directory: Path, machines: Sequence[Machine], shared_settings: str) -
         undo.pop_all()
 
 
-def add(directory: Path, added: Sequence[Machine], *, replaces: bool) -> tuple[list[Machine], Path]:
+def add(directory: Path, added: Sequence[Machine], *, replaces: bool) -> tuple[Cluster, Path]:
     """Write the folders of further machines, or with `replaces`, of machines with existing names.
 
-    Returns the machines that are replaced, and the folder with the earlier versions of all files.
+    Returns the cluster as it was before, and the folder with the earlier versions of all files.
     Raises CommandFailed, OSError.
     """
     with _locked(directory):
@@ -82,7 +82,7 @@ def add(directory: Path, added: Sequence[Machine], *, replaces: bool) -> tuple[l
                 raise CommandFailed(f"cannot issue certificates with the CAs: {error}") from error
         files |= contents.machine_lists(cluster.name, cluster.machines, directory)
         aside = _exchange(directory, files, [f"{MACHINES}/{one.name}" for one in added])
-    return [known[one.name] for one in added if one.name in known], aside
+    return before, aside
 
 
 def update(directory: Path) -> Update:

@@ -37,16 +37,20 @@ def add(invocation: Invocation) -> None:
     if not (machines := parse_machines(invocation.arguments)):
         raise Misused("cluster add requires a machine, as in `infra4=10.0.0.4`")
     with unwinding_on_signals():
-        replaced, aside = directory.add(
+        before, aside = directory.add(
             Path.cwd(), machines, replaces=invocation.parsed.is_on("replace")
         )
+    replaced = [old for old in before.machines if old.name in {one.name for one in machines}]
     for old in replaced:
         invocation.print(
             f"the new {old.name} will take the place of the member at {old.host}, whose files are "
             f"in {aside.relative_to(Path.cwd())}\n"
         )
     invocation.print(f"updated {contents.PROFILES} and {contents.TARGETS}\n")
-    invocation.print(_next_steps(Path(), machines))
+    if len(replaced) == len(before.machines):
+        invocation.print(_steps_for_all(machines, before.shared_settings))
+    else:
+        invocation.print(_next_steps(Path(), machines))
 
 
 def update(invocation: Invocation) -> None:
@@ -84,11 +88,27 @@ these steps remain:
 """)
 
 
-def _next_steps(home: Path, machines: Sequence[Machine]) -> str:
+def _next_steps(home: Path, machines: Sequence[Machine], command: str = "install") -> str:
     return "".join(
         f"copy {home / contents.MACHINES / one.name} to {one.host}, and run there as root: "
-        f"trioetcd util cluster install {one.name}\n"
+        f"trioetcd util cluster {command} {one.name}\n"
         for one in machines
+    )
+
+
+def _steps_for_all(machines: Sequence[Machine], shared: str) -> str:
+    """Whoever replaces all machines at once has usually lost the cluster."""
+    if not settings.parse_settings(shared, contents.SHARED_SETTINGS).get(settings.BACKUP_TO):
+        return (
+            f"{_next_steps(Path(), machines)}if the cluster still runs, replace one machine at a "
+            "time; if it is lost, add --no-start, and see `trioetcd manual backup 'Restore a "
+            "snapshot'`\n"
+        )
+    return (
+        "to rebuild a lost cluster from its backup, stop the old machines for good, and then:\n"
+        f"{_next_steps(Path(), machines[:1], 'install --restore')}"
+        f"{_next_steps(Path(), machines[1:])}"
+        "if the cluster still runs, leave out --restore, and replace one machine at a time\n"
     )
 
 
