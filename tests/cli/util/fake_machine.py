@@ -18,6 +18,11 @@ from trioetcd.wire.version import RELEASE
 
 PROGRAM = Path("/usr/local/lib/venv/bin/trioetcd")
 _MEMBERS = [{"ID": number, "clientURLs": [f"https://m{number}:2379"]} for number in (1, 2, 3)]
+JOURNAL = """\
+{"level":"warn","msg":"an earlier warning","error":"harmless"}
+{"level":"fatal","msg":"failed to start etcd","error":"address already in use"}
+a line of another form
+"""
 
 
 class FakeHost(Host):
@@ -35,6 +40,8 @@ class FakeHost(Host):
         self.process_id = self.status = self.starts = 0
         self.release = RELEASE
         self.password: str | None = None  # of the cluster; None accepts any
+        self.responding: list[str] | None = None  # of the other members' client URLs; None is all
+        self.journal = ""  # of the last process that has exited
         self.drop_in_variables = ""
         self.checked: dict[str, str] = {}  # the variables of `serve --check`, or their files' texts
         self.lock_endpoints = ""
@@ -66,7 +73,11 @@ class FakeHost(Host):
         if caller and "serve --check" in line:
             self.checked = {name: self._text(value) for name, value in caller.variables.items()}
             return ""
+        if command[0] == "journalctl":
+            return self.journal if f"_SYSTEMD_INVOCATION_ID={self.status}" in command else ""
         if caller and "member list" in line:
+            if not self._responds(caller.variables.get("ETCDCTL_ENDPOINTS")):
+                raise CommandFailed("Error: connection refused")
             if self.password not in (None, caller.variables["ETCDCTL_PASSWORD"]):
                 raise CommandFailed(f"Error: {AuthFailed.text}")
             return json.dumps({"header": {"member_id": 1}, "members": _MEMBERS})
@@ -82,6 +93,11 @@ class FakeHost(Host):
         finally:
             self.has_lock = False
 
+    def _responds(self, endpoint: str | None) -> bool:
+        if endpoint is None:  # this machine's member
+            return bool(self.process_id)
+        return self.responding is None or endpoint in self.responding
+
     def _text(self, value: str) -> str:
         return self.path(value).read_text() if self.path(value).is_file() else value
 
@@ -89,6 +105,8 @@ class FakeHost(Host):
         if action == "show" and "User" in line:
             own = "ETCDCTL_USER=root" if "backup" in line else self.drop_in_variables
             return f"User=etcd\nEnvironment={own}\n"
+        if action == "show" and "InvocationID" in line:
+            return f"InvocationID={self.status}\n"
         if action == "show":
             is_retried = self.status not in (0, REPLACEMENT_REFUSED_STATUS)
             state = self.states.pop(0) if self.states else "auto-restart" * is_retried
@@ -134,7 +152,7 @@ def install(host: Host, path: Path, program: Path = PROGRAM, **flags: bool) -> s
     found = folder.read_folder(host, path, program)
     try:
         Run(service.Service(host, program), found, Options(**flags), lines.append).install()
-    except CommandFailed as error:
+    except BaseException as error:
         error.add_note("\n".join(lines))
         raise
     return "".join(f"{line}\n" for line in lines)

@@ -4,22 +4,28 @@ tests/docs and tests/machines run the command on whole machines.
 """
 
 import os
+import re
+import shlex
 import shutil
+from collections.abc import Callable
 from pathlib import Path
 
 import pytest
+import trio
 
 from tests.architecture.source import ROOT
-from tests.cli.util.fake_machine import PROGRAM, FakeHost, install, prepared_folder
+from tests.cli.util.fake_machine import JOURNAL, PROGRAM, FakeHost, install, prepared_folder
 from tests.cli.util.trees import tree
 from trioetcd.actors.backup.layout import History
 from trioetcd.actors.cluster.member import cluster_id, member_id
 from trioetcd.cli.errors import REPLACEMENT_REFUSED_STATUS, CommandFailed
+from trioetcd.cli.manual.pages import installed
 from trioetcd.cli.util.cluster.contents import BACKUP_DROP_IN
 from trioetcd.cli.util.cluster.installation import service, trial
 from trioetcd.cli.util.cluster.installation.folder import read_folder
 from trioetcd.cli.util.cluster.installation.trial import try_settings
-from trioetcd.wire.net.network import Address, RealNetwork
+from trioetcd.cli.util.cluster.settings import parse_settings
+from trioetcd.wire.net.network import Address, NetworkError, RealNetwork
 
 ALL = (trial.ADDRESS, trial.PORTS, trial.BACKUP, trial.NO_OTHER_CLUSTER)
 
@@ -130,6 +136,15 @@ def test_an_initial_member_that_exits_is_reported(host, folder):
     with pytest.raises(CommandFailed, match=r"did not start; .* has exited"):
         install(host, folder)
     assert host.is_enabled
+
+
+def test_a_failed_join_quotes_the_members_error(host, folder, run, monkeypatch):
+    monkeypatch.chdir("c")
+    run("cluster", "add", "d=127.0.0.4")
+    host.exits, host.journal = [1], JOURNAL
+    for _ in range(2):
+        with pytest.raises(CommandFailed, match="address already in use"):
+            install(host, folder.with_name("d"), restart=True)
 
 
 def test_an_initial_member_that_hangs_is_reported(host, folder, monkeypatch):
@@ -289,3 +304,47 @@ async def test_the_trial_refuses_a_port_that_is_taken(tmp_path):
         variables = settings_with(tmp_path) | {"ETCD_LISTEN_METRICS_URLS": url}
         with pytest.raises(CommandFailed, match="address already in use"):
             await try_settings(variables, ALL)
+
+
+OWN, MISTYPED = "10.0.0.4", "10.0.0.44"
+
+
+@pytest.fixture
+def try_address(monkeypatch) -> Callable[[str], None]:
+    """Tries a member's folder in the current setup directory, on a machine at `OWN`."""
+
+    async def listen(address: Address) -> None:
+        if address.host != OWN:
+            raise NetworkError(None, "cannot assign requested address")
+
+    def try_folder(name: str) -> None:
+        folder = Path("machines", name).absolute()
+        text = (folder / "etcd.env").read_text().replace("/etc/etcd", str(folder))
+        trio.run(try_settings, parse_settings(text, ""), [trial.ADDRESS])
+
+    monkeypatch.setattr(trial, "_try_listening", listen)
+    return try_folder
+
+
+@pytest.mark.parametrize("is_initial", [False, True])
+def test_the_advice_corrects_a_mistyped_address(
+    run, try_address, tmp_path, monkeypatch, is_initial
+):
+    monkeypatch.chdir(tmp_path)
+    run("cluster", "init", "prod", "a=10.0.0.1", "b=10.0.0.2", *[f"d={MISTYPED}"] * is_initial)
+    monkeypatch.chdir("prod")
+    if not is_initial:
+        run("cluster", "add", f"d={MISTYPED}")
+    with pytest.raises(CommandFailed, match=f"{MISTYPED} is not an address of this") as refusal:
+        try_address("d")
+    [advice] = re.findall("if it is mistyped, .*`trioetcd (.*)`", refusal.value.text)
+    if is_initial:  # the manual leads to the command for a replacement
+        _, page, title = shlex.split(advice)
+        assert "(members.md#on-a-new-machine)" in installed().find(page).section(title)
+        guide = installed().find("members").section("On a new machine")
+        [advice] = re.findall(r"trioetcd (util cluster add .*)", guide)
+    util, *words = re.sub(r"\w+=\S+$", f"d={OWN}", advice).split()
+    assert (util, run(*words).status) == ("util", 0)
+    try_address("d")
+    assert "ETCD_JOIN=https://10.0.0.1:2379," in Path("machines/d/etcd.env").read_text()
+    assert MISTYPED not in Path("profiles.yaml").read_text()

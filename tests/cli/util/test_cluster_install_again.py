@@ -9,7 +9,7 @@ from pathlib import Path
 
 import pytest
 
-from tests.cli.util.fake_machine import PROGRAM, FakeHost, install, prepared_folder
+from tests.cli.util.fake_machine import JOURNAL, PROGRAM, FakeHost, install, prepared_folder
 from tests.cli.util.trees import tree
 from trioetcd.cli.errors import CommandFailed
 from trioetcd.cli.util.certificates import KeyPair, renewed
@@ -420,6 +420,32 @@ def test_files_that_a_later_process_has_used_do_not_return(host, folder):
     with pytest.raises(CommandFailed, match="does not start with its old files either"):
         install(host, folder, restart=True)
     assert settings_of(host)[QUOTA] == "5"
+
+
+@pytest.mark.parametrize("exits", [[1], [1, 1]])
+@pytest.mark.parametrize("failing", ["nothing", "journalctl"])
+def test_a_failed_restart_quotes_the_members_error(host, folder, exits, failing):
+    change_everything(folder)
+    host.exits, host.journal, host.failing = [*exits], JOURNAL, failing
+    cause = "address already in use" if failing == "nothing" else "`journalctl -u trioetcd` shows"
+    with pytest.raises(CommandFailed, match=f"has exited, .*{cause}"):
+        install(host, folder, restart=True)
+    assert QUOTA not in settings_of(host)
+
+
+@pytest.mark.parametrize("waiting", ["ctl lock", "--can-stop"])
+def test_an_interrupted_wait_says_that_the_restart_is_pending(host, folder, waiting):
+    def interrupt(line: str) -> None:
+        if waiting in line:
+            raise Crash
+
+    change_everything(folder)
+    host.on_command = interrupt
+    with pytest.raises(Crash, match="a has its files, and its restart is pending"):
+        install(host, folder, restart=True)
+    assert (settings_of(host)[QUOTA], host.starts, host.has_lock) == ("5", 1, False)
+    host.on_command = lambda _: None
+    assert install(host, folder, restart=True).endswith("restarted a\n")
 
 
 def test_a_process_that_is_still_starting_keeps_the_new_files(host, folder):

@@ -129,7 +129,7 @@ def _check_failed_restart(admin: Admin) -> None:
     files = first.shell("install -d -o etcd /srv/audit; cat /etc/etcd/etcd.env")
     admin.shell("echo ETCD_AUDIT_LOG=/srv/audit/log >>shared.env; trioetcd util cluster update")
     printed = admin.play(fails=True)
-    assert "runs again with its old files" in printed, printed
+    assert "runs again with its old files; its log says" in printed, printed
     assert first.shell("systemctl is-active -q trioetcd; cat /etc/etcd/etcd.env") == files
     assert admin.process_ids()[1:] == before[1:]
     admin.shell("sed -i /AUDIT_LOG/d shared.env")

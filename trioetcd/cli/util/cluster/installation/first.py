@@ -75,8 +75,8 @@ def start(service: Service, folder: Folder, *, needs_peers: bool) -> None:
     except CommandFailed as error:
         service.end_refused_replacement(folder.name)
         raise CommandFailed(
-            f"{folder.name} is installed, but did not start; `journalctl -u trioetcd` "
-            f"shows why, and systemd keeps trying: {error.text}"
+            f"{folder.name} is installed, but did not start; {service.why_it_exited()}, "
+            f"and systemd keeps trying: {error.text}"
         ) from error
 
 

@@ -154,7 +154,7 @@ class Run:
             if state.is_retried:
                 failing = f"{name} fails to start, and systemd keeps trying"
                 if self.options.restart and not update.plan.changes:
-                    raise CommandFailed(f"{failing}; `journalctl -u trioetcd` shows why")
+                    raise CommandFailed(f"{failing}; {self.service.why_it_exited()}")
                 self.say(failing)
             else:
                 self.say(f"{name} is stopped, and starts with `systemctl start trioetcd`")

@@ -1,11 +1,12 @@
 """The member's service, as systemd knows it: its state, its user and variables, and its start."""
 
+import json
 import re
 import shlex
 import tempfile
 import time
 from collections.abc import Iterator, Mapping
-from contextlib import ExitStack, contextmanager
+from contextlib import ExitStack, contextmanager, suppress
 from pathlib import Path
 from typing import NamedTuple
 
@@ -34,6 +35,8 @@ POLL_SECONDS = 0.25  # far below the unit's RestartSec, so that no failure goes 
 RESTART_SECONDS = 600.0  # until a member serves again; it may have to replay a long log
 TICK_SECONDS = 0.1  # the start of a process is known only to a tick of the clock
 CODE_FILE = Path(trioetcd.wire.version.__file__)  # pip writes it anew with each release
+SEE_JOURNAL = "`journalctl -u trioetcd` shows why"
+_FATAL_LINE = re.compile(r'(?m)^\{"level":"fatal",.*')
 _MADE_BY_SYSTEMD = {"STATE_DIRECTORY": DATA, "LOGS_DIRECTORY": "/var/log/etcd"}
 _BUILD_INFO = re.compile(r'trioetcd_build_info\{version="([^"]*)"')
 _STAGED = re.compile(r"/run/trioetcd-\w+")
@@ -179,6 +182,16 @@ class Service:
             self.start(settings, needs_peers=True)
         else:  # systemd finishes this job even if this process is killed
             self.host.run("systemctl", "restart", SERVICE, seconds=RESTART_SECONDS)
+
+    def why_it_exited(self) -> str:
+        """A clause with the error of the latest process, or else with where to look for it."""
+        with suppress(CommandFailed, LookupError, ValueError):
+            invocation = dict(self._show(SERVICE, "InvocationID"))["InvocationID"]
+            self.host.run("journalctl", "--sync")
+            own = f"_SYSTEMD_INVOCATION_ID={invocation}"
+            logged = self.host.run("journalctl", "--output=cat", "--lines=20", own)
+            return f'its log says "{json.loads(_FATAL_LINE.findall(logged)[-1])["error"]}"'
+        return SEE_JOURNAL
 
     def end_refused_replacement(self, name: str) -> None:
         """At the next boot, the member that it replaces might be down, and would be removed."""

@@ -24,7 +24,7 @@ from trioetcd.cli.util.cluster.installation.folder import (
 )
 from trioetcd.cli.util.cluster.installation.host import TookTooLong
 from trioetcd.cli.util.cluster.installation.plan import RECORD_FILE, plan_update
-from trioetcd.cli.util.cluster.installation.service import Service
+from trioetcd.cli.util.cluster.installation.service import SEE_JOURNAL, Service
 from trioetcd.cli.util.cluster.installation.turn import Cluster, WrongPassword
 from trioetcd.cli.util.cluster.settings import BACKUP_TO
 from trioetcd.cli.util.interrupts import deferring_signals
@@ -121,6 +121,9 @@ class Update:
                 raise CommandFailed(
                     f"{self.name} has its files, but was not restarted: {error.text}"
                 ) from error
+            except BaseException:  # such as Ctrl-C
+                say(f"{self.name} has its files, and its restart is pending: run this again")
+                raise
             say(f"restarting {self.name}")
             with deferring_signals():
                 # A member that lacks a majority would not serve after the restart either.
@@ -140,23 +143,26 @@ class Update:
 
     def _restart_or_go_back(self, *, needs_peers: bool) -> None:
         service, plan = self._service, self.plan
-        see = "`journalctl -u trioetcd` shows why"
         try:
             service.restart(plan.after, needs_peers=needs_peers)
         except TookTooLong as error:
-            raise CommandFailed(f"{self.name} does not serve yet; {see}: {error.text}") from error
+            raise CommandFailed(
+                f"{self.name} does not serve yet; {SEE_JOURNAL}: {error.text}"
+            ) from error
         except CommandFailed as error:
             if "canceled" in error.text:  # by an operator's `systemctl stop`
                 raise
+            why = service.why_it_exited()
             self._go_back()
             try:
                 service.restart(plan.before, needs_peers=needs_peers)
             except CommandFailed as second:
                 raise CommandFailed(
-                    f"{self.name} has exited, and does not start with its old files either; {see}"
+                    f"{self.name} has exited, and does not start with its old files either; "
+                    f"{service.why_it_exited()}"
                 ) from second
             raise CommandFailed(
-                f"{self.name} has exited, and runs again with its old files; {see}"
+                f"{self.name} has exited, and runs again with its old files; {why}"
             ) from error
         finally:
             self._host.path(SAVED_FILE).unlink(missing_ok=True)
