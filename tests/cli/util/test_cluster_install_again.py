@@ -368,10 +368,44 @@ def test_an_outdated_folder_does_not_bring_its_password_back(host, folder, dry_r
     assert_refused(host, folder, "rejects the folder's root password", dry_run=dry_run)
 
 
-def test_a_cluster_that_does_not_respond_stops_no_new_password(host, folder):
+@pytest.mark.parametrize("dry_run", [False, True])
+@pytest.mark.parametrize("is_stopped", [False, True])
+def test_a_password_that_nobody_confirms_needs_overwrite(host, folder, is_stopped, dry_run):
     (folder / "root-password").write_text("new-secret\n")
-    host.failing = "member list"
-    assert "root-password: changed" in install(host, folder)
+    host.failing, host.process_id = "member list", int(not is_stopped)
+    assert_refused(host, folder, "no member has confirmed .*--overwrite", dry_run=dry_run)
+    install(host, folder, overwrite=True)
+    assert host.path(PASSWORD_FILE).read_text() == "new-secret\n"
+
+
+@pytest.mark.parametrize("other", ["https://127.0.0.2:2379", "https://joined:2379"])
+def test_another_member_checks_the_password_of_a_stopped_one(host, folder, other):
+    append(host.path(SETTINGS_FILE), "ETCD_JOIN=https://down:2379,https://joined:2379")
+    host.process_id, host.responding, host.password = 0, [other], "new-secret"
+    (folder / "root-password").write_text("outdated\n")
+    assert_refused(host, folder, "rejects the folder's root password")
+    (folder / "root-password").write_text("new-secret\n")
+    install(host, folder)
+    assert host.path(PASSWORD_FILE).read_text() == "new-secret\n"
+
+
+@pytest.mark.parametrize("is_missing", [False, True])
+def test_an_unchanged_or_missing_password_needs_no_cluster(host, folder, is_missing):
+    host.process_id, host.responding = 0, []
+    if is_missing:
+        host.path(PASSWORD_FILE).unlink()
+    renew(folder)
+    assert "updated a" in install(host, folder)
+    assert host.path(PASSWORD_FILE).read_text() == (folder / "root-password").read_text()
+    assert is_missing or not any(" ctl " in line for line in host.commands)
+
+
+def test_a_restore_needs_no_cluster_for_a_new_password(host, folder):
+    host.process_id, host.responding = 0, []
+    host.path("/var/lib/etcd/member").rmdir()
+    (folder / "root-password").write_text("new-secret\n")
+    assert "a serves" in install(host, folder, restore=True)
+    assert host.path(PASSWORD_FILE).read_text() == "new-secret\n"
 
 
 @pytest.mark.parametrize("force", [False, True])

@@ -60,6 +60,13 @@ def joining(machine: Machine, cluster: Sequence[Machine], *, replaces: bool) -> 
     return join | {"ETCD_REPLACE": "true"} if replaces else join
 
 
+def client_urls(variables: Variables) -> list[str]:
+    """Those of the members that `founding` or `joining` has named in a machine's settings."""
+    hosts = re.findall(rf"=(https://[^,]+):{PEER_PORT}", variables.get("ETCD_INITIAL_CLUSTER", ""))
+    joined = filter(None, variables.get("ETCD_JOIN", "").split(","))
+    return [*joined, *(f"{host}:{CLIENT_PORT}" for host in hosts)]
+
+
 def shared_settings(backup_to: str, further: str) -> str:
     """The settings of all members; `further` is the operator's text.  Raises CommandFailed."""
     chosen = {**_COMPACTION, BACKUP_TO: _destination(backup_to)} if backup_to else _COMPACTION

@@ -119,7 +119,7 @@ class Run:
             self.say(f"kept as on this machine: {', '.join(plan.kept)}")
         if not options.overwrite:
             update.refuse_edits()
-            update.refuse_rejected_password()
+            update.refuse_unconfirmed_password(restores=options.restore)
         pending = update.pending()
         restarts = options.restart and bool(pending)
         if options.dry_run:

@@ -33,11 +33,11 @@ MIN_MEMBERS = 3  # of a cluster that can do without a voter
 class Cluster:
     """The member's cluster, as `ctl` sees it.  All methods raise CommandFailed."""
 
-    def __init__(self, service: Service, passwords: Sequence[bytes]) -> None:
-        """Log in with the first password that the cluster accepts."""
+    def __init__(self, service: Service, passwords: Sequence[bytes], **overrides: str) -> None:
+        """Log in with the first password that the cluster accepts.  `overrides` are variables."""
         self._host = service.host
         self._ctl = (str(service.program), "ctl")
-        account, variables = service.caller(SNAPSHOT_SERVICE, {})
+        account, variables = service.caller(SNAPSHOT_SERVICE, overrides)
         for self.password in passwords:
             login = {"ETCDCTL_PASSWORD": decode_text(self.password).text.strip("\r\n")}
             self._caller = Caller(

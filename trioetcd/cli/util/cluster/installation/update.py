@@ -26,7 +26,7 @@ from trioetcd.cli.util.cluster.installation.host import TookTooLong
 from trioetcd.cli.util.cluster.installation.plan import RECORD_FILE, plan_update
 from trioetcd.cli.util.cluster.installation.service import SEE_JOURNAL, Service
 from trioetcd.cli.util.cluster.installation.turn import Cluster, WrongPassword
-from trioetcd.cli.util.cluster.settings import BACKUP_TO
+from trioetcd.cli.util.cluster.settings import BACKUP_TO, client_urls
 from trioetcd.cli.util.interrupts import deferring_signals
 
 SAVED_FILE = "/run/trioetcd-running.json"
@@ -54,20 +54,33 @@ class Update:
                 "run `trioetcd util cluster update`; to discard the edits, add --overwrite"
             )
 
-    def refuse_rejected_password(self) -> None:
+    def refuse_unconfirmed_password(self, *, restores: bool) -> None:
         """Only the cluster can tell whether the folder's password or the machine's is the newer."""
-        if PASSWORD_FILE not in self.plan.files or not self.state.serves:
+        if PASSWORD_FILE not in self.plan.files:
             return
-        try:
-            Cluster(self._service, [self._folder.files[PASSWORD_FILE]])
-        except WrongPassword as error:
+        own: list[dict[str, str]] = [{}] if self.state.serves else []
+        known = (*client_urls(self.plan.after), *client_urls(self._folder.variables))
+        cause = f"{self.name} does not serve"
+        for place in (*own, *({"ETCDCTL_ENDPOINTS": url} for url in dict.fromkeys(known))):
+            try:
+                password = self._folder.files[PASSWORD_FILE]
+                Cluster(self._service, [password], ETCDCTL_USER="root", **place)
+                return
+            except WrongPassword as error:
+                raise CommandFailed(
+                    "the cluster rejects the folder's root password: if the folder is outdated, "
+                    "copy the current one; if the password is new, first give it to the cluster as "
+                    "in `trioetcd manual security 'Change the root password'`"
+                ) from error
+            except CommandFailed as error:
+                cause = error.text
+        # A restore gives the cluster this password, and a machine without one loses nothing.
+        if not restores and PASSWORD_FILE in self._installed:
             raise CommandFailed(
-                "the cluster rejects the folder's root password: if the folder is outdated, copy "
-                "the current one; if the password is new, first give it to the cluster as in "
-                "`trioetcd manual security 'Change the root password'`"
-            ) from error
-        except CommandFailed:
-            pass  # a cluster that cannot check a login may need these very files
+                "the folder has another root password than this machine, and no member has "
+                "confirmed it: try again when the cluster serves, or add --overwrite if you know "
+                f"that the folder's password is the current one\n{cause}"
+            )
 
     def pending(self) -> list[str]:
         """The parts that the running member lacks once the plan is carried out."""
