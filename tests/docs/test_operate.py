@@ -14,7 +14,7 @@ import pytest
 
 from tests.architecture.source import PACKAGES, ROOT, nodes_of, sources
 from tests.docs.machines import OUTER, blocks
-from tests.docs.year import INSTALL, PAGES, PROCEDURES, UPDATE, year
+from tests.docs.year import COPY, INSTALL, PAGES, PROCEDURES, UPDATE, year
 from tests.polling import assert_in_time
 from tests.prerequisites import missing, require_program
 from trioetcd.wire import errors
@@ -40,7 +40,9 @@ SESSIONS = {
         UPDATE,
         "backup.md#Back up continuously",
         f"{PAGES}/new_machines.md#All",
-        "backup.md#Rebuild on new machines",
+        "backup.md#Rebuild on new machines#",
+        COPY,
+        "backup.md#Rebuild on new machines#Install the folders",
         "backup.md#Restore a cluster",
         "backup.md#Look at the past",
         "backup.md#Save a snapshot",
@@ -49,7 +51,7 @@ SESSIONS = {
         "security.md#Change the root password",
         UPDATE,
         "backup.md#Restore a snapshot",
-        "install.md#Move a data directory",
+        "../reference/setup.md#Move a data directory",
     ),
     "one_ca": (
         *ONE_CA,
@@ -79,7 +81,7 @@ SESSIONS = {
     "defaults": (
         *ONE_CA[:2],
         f"{DEFAULTS}#Start",
-        "security.md#A lost root password",
+        "../reference/setup.md#A port for resetting the root password",
         f"{DEFAULTS}#Log in",
         "troubleshooting.md#Connection refused from another machine",
         "../reference/setup.md#Move a running cluster to TLS",
@@ -99,7 +101,6 @@ SESSIONS = {
         "capacity.md#Writes are refused",
         "capacity.md#Raise the quota",
         "capacity.md#Quotas per prefix",
-        "capacity.md#A slow network",
     ),
     "migration": (
         *ONE_CA,
@@ -243,7 +244,7 @@ def test_the_last_step_of_replacing_the_ca_can_be_repeated(tmp_path):
 
 def test_a_move_to_an_existing_directory_leaves_the_member_running(tmp_path):
     (tmp_path / "srv/etcd").mkdir(parents=True)
-    assert paste("install.md", "data.conf", 'systemctl() { echo "$@"; }', tmp_path) == ""
+    assert paste("../reference/setup.md", "data.conf", 'systemctl() { echo "$@"; }', tmp_path) == ""
     assert os.listdir(tmp_path) == ["srv"]
 
 

@@ -13,6 +13,7 @@ from tests.architecture.source import ROOT
 from tests.docs import machines
 
 ADD, REMOVE = "members.md#Add a member", "members.md#Remove a member"
+COPY = "install.md#Copy the folders"
 UPDATE = "install.md#Change a setting#Update the machines"
 PAGES = "../../tests/docs/pages"
 NEW_MACHINE = "members.md#Replace a member#On a new machine"
@@ -39,7 +40,12 @@ PROCEDURES = (
 )
 INSTALL = tuple(
     f"install.md#{section}"
-    for section in ("Write the cluster's files", "Start the members", "Check the cluster")
+    for section in (
+        "Write the cluster's files",
+        "Copy the folders",
+        "Start the members",
+        "Check the cluster",
+    )
 )
 FIRST = (
     *INSTALL,
@@ -62,6 +68,8 @@ def year(seed: int, rounds: int = 1) -> tuple[str, ...]:
             has_fourth = False
         if procedure == NEW_MACHINE:
             order.append(f"{PAGES}/new_machines.md#infra3")
+        if procedure == "upgrade.md":
+            order += [f"{PAGES}/updated_folders.md", COPY]
         order.append(procedure)
         if procedure.endswith(("root password", "Renew certificates")):
             order.append(UPDATE)

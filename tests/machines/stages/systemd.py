@@ -30,7 +30,7 @@ def run(lab: Lab) -> None:
         _add_and_remove(machines)
         _replace_machine(machines)
         patroni.check()
-        manual.follow("install.md", "Move a data directory", machines)
+        manual.follow("../reference/setup.md", "Move a data directory", machines)
         manual.follow("members.md", "Stop and start the whole cluster", machines)
         patroni.check()
         _lose_everything(machines)
@@ -50,7 +50,7 @@ def _install(machines: Sequence[Machine]) -> None:
     application.shell("mkdir /etc/app")
     manual.follow("install.md", "Write the cluster's files", machines)
     _check_refusal(second, first)
-    for section in ("Start the members", "Check the cluster"):
+    for section in ("Copy the folders", "Start the members", "Check the cluster"):
         manual.follow("install.md", section, machines)
     first.shell("systemctl show -p Environment trioetcd | grep 'ETCD_BACKUP_MOUNT_POINT=/mnt$'")
 
@@ -146,7 +146,9 @@ def _lose_everything(machines: Sequence[Machine]) -> None:
         _copy_program(machine)
     _set_address_of_infra3(machines, "10.0.0.3")
     first.shell("tar -C /root -xf /share/own.tar; export ETCDCTL_PROFILE=prod")
-    for section in ("Rebuild on new machines", "Restore a cluster"):
+    manual.follow("backup.md", "Rebuild on new machines#", machines)
+    manual.follow("install.md", "Copy the folders", machines)
+    for section in ("Rebuild on new machines#Install the folders", "Restore a cluster"):
         manual.follow("backup.md", section, machines)
 
 
