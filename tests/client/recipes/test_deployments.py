@@ -55,6 +55,8 @@ async def test_a_shutdown_lets_a_short_run_finish(autojump_clock):
         (4, 3, [27.5, 51], [27, 51]),  # between the new time and the old one
         (23.5, 0.5, [24, 25, 49], [48.5]),
         (0.5, 23.5, [12, 23.5], [23.5]),
+        (18, 5, [20, 29, 53], [53]),  # eleven hours later, not thirteen hours earlier
+        (20, 3, [21, 27, 51], [51]),  # later in the same night
         (3, 15, [15], [15]),  # as near to one period as to the other
         (3, 3, [12, 27], [27]),
     ],
