@@ -211,6 +211,71 @@ async def test_waiters_get_their_slots_although_the_database_is_full(local, auto
         await line.has(1, 3)
 
 
+@pytest.mark.parametrize("refusal", [errors.NoSpace, errors.QuotaExceeded("no space")])
+async def test_a_free_slot_is_used_once_the_database_has_space_again(
+    local, refusal, autojump_clock
+):
+    async def refuse_puts(connection, path, request, metadata):
+        if path.endswith("/Txn"):
+            writes.append(request)
+            if is_full:
+                raise refusal
+        return await connection.call(path, request, metadata)
+
+    is_full, writes = True, []
+    async with open_line(local) as line:
+        await line.join(*(local.semaphore("l", 2) for _ in range(5)))
+        await trio.sleep(1)
+        intercept(local, refuse_puts)
+        line.leave(0)
+        await line.has(1, 2)
+        line.leave(1)
+        await trio.sleep(100)
+        is_full = False
+        await trio.sleep(10)
+        assert set(line.inside) == {2, 3}
+        writes.clear()
+        await trio.sleep(100)
+        assert not writes
+
+
+async def test_a_holder_that_has_left_stops_repeating_its_mark(local, autojump_clock):
+    async def refuse_puts(connection, path, request, metadata):
+        if path.endswith("/Txn"):
+            writes.append(request)
+            raise errors.NoSpace
+        return await connection.call(path, request, metadata)
+
+    writes = []
+    async with open_line(local) as line:
+        await line.join(*(local.semaphore("l", 2) for _ in range(3)))
+        intercept(local, refuse_puts)
+        line.leave(0)
+        await line.has(1, 2)
+        line.leave(2)
+        await trio.sleep(1)
+        writes.clear()
+        await trio.sleep(100)
+        assert not writes
+
+
+async def test_a_closed_client_keeps_its_lock_while_a_task_may_be_inside(autojump_clock):
+    async def work(client, task_status) -> None:
+        with pytest.raises(errors.LeaseLost, match="the client was closed"):  # noqa: PT012
+            async with client.lock("l", ttl=30):
+                task_status.started()
+                with trio.CancelScope(shield=True):
+                    await finished.wait()
+
+    finished = trio.Event()
+    async with open_node() as node, node.client() as other, trio.open_nursery() as nursery:
+        async with node.client() as client:
+            await nursery.start(work, client)
+        assert not await is_free(other.lock("l", wait=10))
+        finished.set()
+        assert await is_free(other.lock("l", wait=30))
+
+
 @pytest.mark.slow
 @pytest.mark.parametrize("waiters", [100, 1000])
 @pytest.mark.parametrize("size", [1, 40])

@@ -33,6 +33,7 @@ from trioetcd.client.watch import Watch, WatchRange
 from trioetcd.wire.errors import EtcdError, NoSpace, QuotaExceeded, TooManyOperations
 
 HANDOVER_SECONDS = 0.5  # by which marking the next holder may delay the end of a block
+MARK_RETRY_SECONDS = 5.0  # between a holder's attempts to write a mark that was refused
 LEAVE_SECONDS = 1.0  # for which a line that keeps moving may delay a refusal
 MAX_COMPARED_HOLDERS = 120  # of the 128 comparisons that etcd allows
 
@@ -165,7 +166,8 @@ class Contender:
             self._lease._after_revoke = self._hand_over
             if has_waited:
                 with reporting_loss(self._lease, self.key):
-                    await self._mark(own)
+                    if not await self._mark(own):
+                        self._endpoints.start_soon(partial(self._mark_later, own))
 
     async def _ahead(self, rivals: KeyRange) -> Listing:
         async def read() -> Listing:  # not `keys_only`, with which etcd 3.7 omits the lease
@@ -196,18 +198,29 @@ class Contender:
                     return
                 watch.next_revision = batch.revision
 
-    async def _mark(self, holder: KeyValue) -> None:
+    async def _mark(self, holder: KeyValue) -> bool:
         """Wake the waiter behind a new holder, unless that has been done.
 
-        A full database refuses the mark.  The waiter then wakes when the holder leaves.
+        Returns False if a full database or a quota has refused the mark.
         """
         if holder.version == 1:  # the mark makes it 2
-            with suppress(NoSpace, QuotaExceeded):
+            try:
                 await settle(
                     self._kv,
                     when=[txn.key(holder.key).mod_revision == holder.mod_revision],
                     then=[txn.put(holder.key, holder.value, lease_id=holder.lease_id)],
                 )
+            except NoSpace, QuotaExceeded:
+                return False
+        return True
+
+    async def _mark_later(self, own: KeyValue) -> None:
+        """Repeat a refused mark, without which the line stands still until this holder leaves."""
+        with suppress(EtcdError):
+            while True:
+                await trio.sleep(MARK_RETRY_SECONDS)
+                if self._lease.is_lost or await self._mark(own):
+                    return
 
     async def _hand_over(self, released: int) -> None:
         """Try to mark the key that has got this contender's slot at the revision `released`."""
