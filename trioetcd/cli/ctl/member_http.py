@@ -12,12 +12,11 @@ import trio
 from trioetcd.cli.ctl.reasons import Cause, Reason, cause_of, connection_problem
 from trioetcd.cli.ctl.session import PEER_PORT, TIMED_OUT, Access, Session
 from trioetcd.cli.errors import CommandFailed
-from trioetcd.wire.errors import AuthNotEnabled, BadURL
+from trioetcd.wire.errors import AuthNotEnabled, BadURL, PermissionDenied
 from trioetcd.wire.http1.client import Headers, Response, open_exchange
 from trioetcd.wire.http1.proxy import with_proxy_note
 from trioetcd.wire.net.connection_problems import ALERTS, ConnectionProblem
 from trioetcd.wire.net.network import Address, Network, look_up, parse_url, reason
-from trioetcd.wire.pb import etcdserverpb
 from trioetcd.wire.support.fan_out import ask_all
 from trioetcd.wire.support.log import NullLog
 from trioetcd.wire.tls.errors import handshake_words, problem_of
@@ -95,18 +94,16 @@ class UserPages:
         fetch = partial(fetch_page, session, self.endpoint, target, seconds=seconds)
         if access.user and access.tls.client_cert_file and not self._token:
             with suppress(AuthNotEnabled):  # without a token, the certificate would name the user
-                await self._log_in()
+                self._token = await session.token_at(self.endpoint, refused="")
         page = await fetch(token=self._token)
-        if page.status == NEEDS_ROOT and access.user:
-            await self._log_in()
+        for _ in range(2):  # the session's token, and then a new one
+            if page.status != NEEDS_ROOT or not access.user:
+                break
+            if self._token and PermissionDenied.text in page.text:  # a new token would not help
+                break
+            self._token = await session.token_at(self.endpoint, refused=self._token)
             page = await fetch(token=self._token)
         return page
-
-    async def _log_in(self) -> None:
-        access = self._session.access
-        request = etcdserverpb.AuthenticateRequest(name=access.user, password=access.password)
-        path, kind = "/etcdserverpb.Auth/Authenticate", etcdserverpb.AuthenticateResponse
-        self._token = (await self._session.call_at(self.endpoint, path, request, kind)).token
 
 
 async def unreachable_reason(session: Session, endpoint: str, access: Access | None = None) -> str:

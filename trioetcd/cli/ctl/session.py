@@ -31,14 +31,16 @@ from trioetcd.cli.pflag import Parsed
 from trioetcd.client import Client, Retry, open_client
 from trioetcd.client.errors import MaybeApplied, NotApplied, breakdown_of
 from trioetcd.client.seams import ClientSeams
+from trioetcd.client.transport.credentials import Credentials
 from trioetcd.client.transport.endpoints import Kind
 from trioetcd.client.transport.urls import is_list, url_of, without_password
-from trioetcd.wire.errors import BadURL, EtcdError, Refused, Status
+from trioetcd.wire.errors import AuthNotEnabled, BadURL, EtcdError, Refused, Status
 from trioetcd.wire.grpc.client.channel import ChannelOptions
 from trioetcd.wire.grpc.client.keepalive import ClientKeepAlive
 from trioetcd.wire.grpc.go_clients import NEVER_SENT
 from trioetcd.wire.grpc.metadata import MONITOR_AGENT
 from trioetcd.wire.http1.proxy import with_proxy
+from trioetcd.wire.http2.headers import Headers
 from trioetcd.wire.net.network import (
     LOOKUP_SECONDS,
     LookupFailed,
@@ -61,6 +63,8 @@ MIN_KEEP_ALIVE = 10.0
 TIMED_OUT = Reason("context deadline exceeded", Cause.DEADLINE)
 PEER_PORT = "this looks like a peer port, but --endpoints needs the client port, usually 2379"
 REFUSED_BEHIND_PROXY = "a member behind this proxy refuses clients; a read names the cause"
+# From the maintenance calls of etcd 3.4 and 3.5.  The client knows only the usual texts.
+_STALE_TOKEN = "auth: invalid auth token", "auth: user name is empty"
 _NO_SERVICE = re.compile(r"unknown service etcdserverpb\.(KV|Watch|Lease|Cluster|Maintenance|Auth)")
 
 
@@ -140,6 +144,10 @@ class Session:
     that has said so itself clears `silent`.  Wherever a method takes `seconds`, 0 means
     --command-timeout.
 
+    Clients with the same user and endpoints share one login, because each login passes through the
+    log and computes a password's hash.  Other endpoints get their own: they may belong to another
+    cluster, and a login at a member that is down must not delay the calls to other members.
+
     Commands know and print endpoints without the passwords that were typed inside them.
     """
 
@@ -161,6 +169,7 @@ class Session:
         self.silent: dict[str, None] = {}  # endpoints that did not answer in time, in order
         self.is_monitor = False  # members leave its later connections out of the heaviest clients
         self._client: Client | None = None
+        self._logins: dict[tuple[str, ...], Credentials] = {}  # by user, password and endpoints
 
     def hide_password(self, endpoint: str) -> str:
         """The endpoint without a password, which the session adds when it connects there."""
@@ -205,6 +214,9 @@ class Session:
             access = replace(access, options=options)
         typed = [self._typed.get(one, one) for one in endpoints]
         async with connect(access, typed, self.network) as client:
+            if isinstance(own := client._endpoints._credentials, Credentials):
+                login = access.user, access.password, *typed
+                client._endpoints._credentials = self._logins.setdefault(login, own)
             await self.wait_for_dns(access, endpoints)
             yield client
 
@@ -342,11 +354,37 @@ class Session:
         await self.wait_for_dns(self.access, [endpoint])
         with self.limit(seconds, endpoint):
             async with self._connect(self.access, [endpoint]) as client:
+                try:
+                    return await client.call(path, request, kind)
+                except Refused as error:
+                    if error.text not in _STALE_TOKEN or not client._endpoints.can_log_in:
+                        raise
+                await _renew(client, client._endpoints.probe_token or ())
                 return await client.call(path, request, kind)
+
+    async def token_at(self, endpoint: str, refused: str) -> str:
+        """The user's token for a member's HTTP endpoints; a new one if it is `refused`.
+
+        Raises as `call` does, and AuthNotEnabled.
+        """
+        await self.wait_for_dns(self.access, [endpoint])
+        with self.limit(endpoint=endpoint):
+            async with self._connect(self.access, [endpoint]) as client:
+                metadata = await _renew(client, ((b"token", refused.encode()),) if refused else ())
+        if not metadata:
+            raise AuthNotEnabled
+        return dict(metadata)[b"token"].decode()
 
     def show(self, answer: Answer) -> None:
         """Print an answer.  Raises CommandFailed if it has no form in the output format."""
         self.console.print(answer.show(self.style))
+
+
+async def _renew(client: Client, refused: Headers) -> Headers:
+    """Return the client's token, after a login if it has no other token than `refused`."""
+    endpoints = client._endpoints
+    assert endpoints._credentials is not None
+    return await endpoints._credentials.renew(endpoints._send_login, refused)
 
 
 def check_style(parsed: Parsed) -> None:

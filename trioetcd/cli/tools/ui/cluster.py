@@ -11,7 +11,6 @@ from trioetcd.cli.ctl.flags import GLOBAL, REACHING, with_environment, with_prof
 from trioetcd.cli.ctl.session import Session
 from trioetcd.cli.errors import CommandFailed
 from trioetcd.cli.pflag import Parsed
-from trioetcd.cli.tools.ui.login import PageSession
 from trioetcd.cli.tools.ui.overview import Monitor
 from trioetcd.client import Client, KeyValue
 from trioetcd.wire.net.network import Network
@@ -43,7 +42,7 @@ async def open_cluster(
     Raises:
         CommandFailed: flags or files are wrong.
     """
-    session = PageSession(parsed, console, await endpoints_of(parsed, console), clients, network)
+    session = Session(parsed, console, await endpoints_of(parsed, console), clients, network)
     session.check_access()
     session.is_monitor = True
     client = await session.open()
