@@ -1,8 +1,7 @@
 """Puts a test's function between a Trio client and its connections, for all unary calls."""
 
 from collections.abc import Awaitable, Callable
-from functools import partial
-from types import SimpleNamespace
+from dataclasses import dataclass
 
 from trioetcd import Client
 from trioetcd.client.transport.channels import Connection, ServerChannel
@@ -33,4 +32,15 @@ class _Channel:
         return self._intercepted(await self._real.usable_connection())
 
     def _intercepted(self, connection: Connection) -> Connection:
-        return SimpleNamespace(call=partial(self._interceptor, connection))
+        return _Connection(connection, self._interceptor)
+
+
+@dataclass(frozen=True)
+class _Connection:
+    """Equal for the same real connection, so that the client can tell when it has reconnected."""
+
+    real: Connection
+    interceptor: Interceptor
+
+    def call(self, path: str, request: bytes, metadata: Headers) -> Awaitable[bytes]:
+        return self.interceptor(self.real, path, request, metadata)

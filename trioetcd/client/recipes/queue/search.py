@@ -93,13 +93,20 @@ class QueueSearch:
             await self._extend(survey, view)
 
     async def _valid_survey(self, view: View) -> Survey:
-        """The client's survey, or a new one after a restore, which can bring old items back."""
+        """The client's survey, or a new one after a restore, which can bring old items back.
+
+        The revision does not show a restore without a jump once the store has passed the survey
+        again.  But a restore ends all connections, so any new connection discards the survey too.
+        """
         known, current = self._memory.survey.revision, view.revision
         # Consumers share the survey, so it may be ahead of this view without any restore.
         if current < known:
             current = (await self._client.range(self._keys.items, b"", keys_only=True)).revision
-        if not known <= current < known + BUMPED_REVISIONS:
-            self._memory.survey = Survey()
+        channels = self._client._endpoints.channels
+        connections = frozenset(filter(None, (one.free_connection() for one in channels)))
+        has_reconnected = not connections <= self._memory.survey.connections
+        if has_reconnected or not known <= current < known + BUMPED_REVISIONS:
+            self._memory.survey = Survey(connections=connections)
         return self._memory.survey
 
     async def _extend(self, survey: Survey, view: View) -> None:

@@ -29,6 +29,7 @@ class Survey:
     revision: int = 0
     items: dict[bytes, int] = field(default_factory=dict)  # with their mod revisions
     has_caught_up: bool = False  # the latest read or event has reached the end of the range
+    connections: frozenset[object] = frozenset()  # that the client had when the survey began
 
     def add(self, keys: QueueKeys, written: Iterable[KeyValue], since: int, until: int) -> None:
         """Take note of all keys that were written after revision `since`, up to `until`."""
