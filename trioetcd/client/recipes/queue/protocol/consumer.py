@@ -200,10 +200,11 @@ class Consumer:
             self._outbox.add(Acknowledgement(self.keys, claim))
         elif ending is Ending.FAILED and is_held:
             ended = self._policy.failed(claim.attempt, now.wall, error, delay)
-            self._settle(claim, ended, is_own=True)
+            self._settle(claim, ended, is_own=True, is_requested=delay is not None)
         elif ending is Ending.DEFERRED and is_held:
             assert delay is not None
-            self._settle(claim, self._policy.deferred(claim.attempt, now.wall, delay), is_own=True)
+            ended = self._policy.deferred(claim.attempt, now.wall, delay)
+            self._settle(claim, ended, is_own=True, is_requested=True)
 
     def lose_lease(self) -> None:
         """Give up a lease that may expire.  After an outage, its claims can stay for a TTL."""
@@ -497,11 +498,20 @@ class Consumer:
 
     # -- Outcomes
 
-    def _settle(self, claim: Claim, ended: Attempt, *, is_own: bool = False) -> None:
+    def _settle(
+        self, claim: Claim, ended: Attempt, *, is_own: bool = False, is_requested: bool = False
+    ) -> None:
         is_ordered, unrecorded = self._policy.is_ordered, self.memory.experience.unrecorded
         self._outbox.add(
             Settlement(
-                self.keys, claim, ended, self._now.wall, is_ordered, unrecorded, is_own=is_own
+                self.keys,
+                claim,
+                ended,
+                self._now.wall,
+                is_ordered,
+                unrecorded,
+                is_own=is_own,
+                is_requested=is_requested,
             )
         )
 

@@ -31,7 +31,7 @@ from trioetcd.client.recipes.queue.protocol.refusals import keep_reserve, releas
 from trioetcd.client.recipes.queue.protocol.selection import BATCH_BYTES
 from trioetcd.client.recipes.queue.protocol.settlement import Placement, Settlement
 from trioetcd.client.txn import Operation, Txn
-from trioetcd.wire.errors import EtcdError
+from trioetcd.wire.errors import EtcdError, NoSpace
 
 OUTCOME_BATCH = 100  # in one transaction, of the 128 operations that etcd allows
 
@@ -152,17 +152,20 @@ class Outbox:
         If there is none, the consumer's own outcome goes to the end of the outbox.  An outcome that
         records another worker's crash is dropped.
 
+        A full database accepts no form that stores a job's request.  So while the claim lasts, the
+        request waits for space behind all other outcomes, and no other worker can run the item.
+
         `kept_lease` is the lease that the consumer will go on using, or 0.
         """
         outcome = self._pending[0]
+        keeps_claim = outcome.claim.attempt.lease_id == kept_lease
+        if isinstance(refusal, NoSpace) and outcome.is_requested and keeps_claim:
+            self._pending.sort(key=lambda one: one.is_requested)
+            return False
         if outcome.shrink(refusal, now):
             return True
         # A withdrawal voids an unanswered claim.  If the claim's lease ends, that voids it too.
-        if (
-            isinstance(outcome, Withdrawal)
-            and outcome.claim.attempt.lease_id != kept_lease
-            and not outcome.only_reads
-        ):
+        if isinstance(outcome, Withdrawal) and not keeps_claim and not outcome.only_reads:
             outcome.only_reads = True
             return True
         del self._pending[0]

@@ -59,6 +59,8 @@ class Outcome(ABC):
     keys: QueueKeys
     claim: Claim
     is_own: bool = field(default=True, kw_only=True)  # false for the claim of a crashed worker
+    # It stores the job's own `RetryLater` or `DoNotRetry`, which no other worker could repeat.
+    is_requested: bool = field(default=False, kw_only=True)
     form: int = field(default=0, kw_only=True)  # how many forms the server has refused
     is_in_doubt: bool = field(default=False, kw_only=True)  # a copy has got no response
 

@@ -94,11 +94,21 @@ class Settlement(Outcome):
             return Effects()
         item_key, kept_errors = self.claim.item_key, result.listings[-1].count
         kv = result.get(item_key) or _absent(item_key)
-        forms, is_own, ended = self._forms(kv), self.is_own, self.ended
+        forms, ended = self._forms(kv), self.ended
         if forms[0].place is Place.RETRY_KEY and kept_errors >= KEPT_ERRORS:
             ended = ended._replace(error="")
         failure = Failure(ended, result.revision)
-        return Effects([Placement(self.keys, self.claim, self, kv, failure, forms, is_own=is_own)])
+        placement = Placement(
+            self.keys,
+            self.claim,
+            self,
+            kv,
+            failure,
+            forms,
+            is_own=self.is_own,
+            is_requested=self.is_requested,
+        )
+        return Effects([placement])
 
     def _forms(self, kv: KeyValue) -> list[Form]:
         """The forms for this item, from the preferred one to the last resort."""
