@@ -177,9 +177,45 @@ async def test_the_letters_of_another_namespace_are_neither_listed_nor_requeued(
         assert await received.receive() == b"item"
 
 
-async def test_a_queue_with_two_underscores_needs_no_worker_to_be_requeued(terminal, client):
-    queue = client.queue("orders__high", max_attempts=1)
+@pytest.mark.parametrize("namespace", ["", "shop/", "shop:", "a__b/"])
+@pytest.mark.parametrize("name", ["orders__high", "_orders"])
+async def test_a_queue_with_two_underscores_needs_no_worker_to_be_requeued(
+    terminal, client, namespace, name
+):
+    queue = client.namespace(namespace).queue(name, max_attempts=1)
     await make_dead(queue, "item")
-    assert "orders__high" in await say(terminal, "queue", "list")
-    await say(terminal, "queue", "requeue", "orders__high", "--all")
+    assert name in await say(terminal, "queue", "list", f"--namespace={namespace}")
+    await say(terminal, "queue", "requeue", f"--namespace={namespace}", name, "--all")
     assert await queue.get() == b"item"
+
+
+@pytest.mark.parametrize(
+    ("namespace", "given", "listed"),
+    [
+        ("__acme/", "", "acme/__orders"),
+        ("__acme:", "", "acme:__orders"),
+        ("acme__prod/", "acme", "prod/__orders"),
+        ("acme_", "acme", "_orders"),
+    ],
+)
+async def test_without_workers_a_guessed_name_is_not_requeued(
+    terminal, client, namespace, given, listed
+):
+    queue = client.namespace(namespace).queue("orders", max_attempts=1)
+    await make_dead(queue, "item")
+    assert listed in await say(terminal, "queue", "list", f"--namespace={given}")
+    refused = await terminal.run("queue", "requeue", f"--namespace={given}", listed, "--all")
+    assert (refused.status, await queue.dead_count()) == (1, 1)
+    assert f'the queue "orders" in the namespace "{namespace}"' in refused.err
+    await say(terminal, "queue", "requeue", f"--namespace={namespace}", "orders", "--all")
+    assert await queue.get(wait=0) == b"item"
+
+
+async def test_a_worker_vouches_for_an_unlikely_name_and_discard_needs_none(terminal, client):
+    queue = client.queue("acme/__orders", max_attempts=1)
+    await make_dead(queue, "discarded")
+    await say(terminal, "queue", "discard", "acme/__orders", "--all")
+    await make_dead(queue, "item")
+    async with waiting_worker(queue, client) as received:
+        await say(terminal, "queue", "requeue", "acme/__orders", "--all")
+        assert await received.receive() == b"item"

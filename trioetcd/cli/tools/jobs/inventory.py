@@ -11,7 +11,7 @@ from trioetcd.cli.ctl.long_work import Work, long_work
 from trioetcd.cli.ctl.session import Session
 from trioetcd.cli.errors import CommandFailed
 from trioetcd.cli.pflag import Flag
-from trioetcd.cli.tools.jobs.letter_owners import QueueName, possible_owners
+from trioetcd.cli.tools.jobs.letter_owners import QueueName, likelier_owner, possible_owners
 from trioetcd.client import (
     Client,
     DeadLetter,
@@ -92,6 +92,11 @@ class Inventory:
         """Like `owners`, but empty unless their workers show that the letters are theirs."""
         owners = await self.owners(name)
         return [] if (self.namespace, name) in owners else owners
+
+    async def likelier_owner(self, name: bytes) -> QueueName | None:
+        """The queue that probably owns the letters, if this name may come from a wrong guess."""
+        queue = QueueName(self.namespace, name)
+        return await likelier_owner(self._session, self._whole_store, queue)
 
     async def queue(self, name: bytes) -> Queue | PriorityQueue:
         """The queue as the kind that its producers use, so that `requeue` keeps priorities."""

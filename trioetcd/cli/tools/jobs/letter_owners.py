@@ -19,6 +19,7 @@ from trioetcd.wire.go import go_quote
 MAX_CANDIDATES = 20  # of one key, which may consist of nothing but underscores
 CLAIM_KEYS = 100  # that are read to find a worker
 _SEPARATOR = re.compile(rb"(?=__.)", re.DOTALL)  # matches twice in `___a`
+_OPEN_END = re.compile(rb"\w\Z")  # a usual namespace is empty, or ends with a mark such as `/`
 
 
 class QueueName(NamedTuple):
@@ -38,7 +39,7 @@ def candidates(stem: bytes) -> list[QueueName]:
     """The queues whose letters have this stem, the most usual namespaces first."""
     cuts = [found.start() for found in islice(_SEPARATOR.finditer(stem), MAX_CANDIDATES)]
     queues = [QueueName(stem[:cut], stem[cut + 2 :]) for cut in reversed(cuts)]
-    return sorted(queues, key=lambda queue: queue.namespace[-1:] not in (b"", b"/"))
+    return sorted(queues, key=lambda queue: bool(_OPEN_END.search(queue.namespace)))
 
 
 async def possible_owners(session: Session, client: Client, queue: QueueName) -> list[QueueName]:
@@ -52,6 +53,15 @@ async def possible_owners(session: Session, client: Client, queue: QueueName) ->
     if len(queues) == 1:
         return queues
     return [one for one in queues if await _has_workers(session, client, one)] or queues
+
+
+async def likelier_owner(session: Session, client: Client, queue: QueueName) -> QueueName | None:
+    """The first candidate for the letters of `queue`, unless that is `queue`, or it has workers.
+
+    A list of the queues in too short a namespace takes the rest of it for a part of the name.
+    """
+    first = next(iter(candidates(queue.stem)), queue)
+    return None if first == queue or await _has_workers(session, client, queue) else first
 
 
 async def _has_workers(session: Session, client: Client, queue: QueueName) -> bool:

@@ -100,6 +100,11 @@ async def remove_dead(invocation: Invocation, *, requeues: bool) -> None:
             f"these dead letters belong to {' or '.join(map(str, others))}, which has workers; "
             "give that name and --namespace"
         )
+    if requeues and (other := await inventory.likelier_owner(name)):
+        raise CommandFailed(
+            f"these dead letters probably belong to {other}; give that name and --namespace. "
+            f"If {go_quote(name)} is the right name, start one of its workers first"
+        )
     queue: Queue | PriorityQueue = await inventory.queue(name)
     if not ids:  # all are read first, since a requeued item may soon be dead again
         stored = inventory.dead_letters(name, sys.maxsize)
