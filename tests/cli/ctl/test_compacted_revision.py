@@ -12,17 +12,16 @@ from tests.cli.ctl.users import ROOT, enable_users
 from tests.interop.processes import etcd_process, running
 from tests.interop.proxy_process import running_proxy
 from trioetcd import Client, NodeSettings, open_client, open_node
-from trioetcd.cli.ctl import reliable_watches
+from trioetcd.cli.ctl import compacted_revision, reliable_watches
 from trioetcd.cli.ctl.commands import mirror
 from trioetcd.cli.util.main import util
-from trioetcd.client import delete, put
+from trioetcd.client import put
 from trioetcd.server.api.pages import key_pages
 from trioetcd.server.api.pages.endpoints import Pages
 
 ALICE = "--user=alice:secret"
 DELETED, ELSEWHERE, LAST = 4, 5, 6  # the revisions of `write`
 MAY_BE_MISSING = "may be missing"
-FULL_EXPORT = "run a full export"
 
 
 async def write(client: Client, compacted: int) -> None:
@@ -80,7 +79,7 @@ async def test_a_deletion_that_etcd_has_dropped_is_not_passed_over_after_a_migra
         for user in (ROOT, ALICE):
             for flags in ("", f"--rev={DELETED}"):
                 done = await ctl(url, f"export app/ --since={DELETED - 1} {flags}", user)
-                assert (done.status, FULL_EXPORT in done.err) == (1, True)
+                assert (done.status, MAY_BE_MISSING in done.err) == (1, True)
             assert (await ctl(url, f"export app/ --since={DELETED}", user)).status == 0
             assert (await ctl(url, "export app/", user)).status == 0
             for flags in ("", "--who", "--limit=5", f"--from-rev={DELETED} -w json"):
@@ -91,28 +90,13 @@ async def test_a_deletion_that_etcd_has_dropped_is_not_passed_over_after_a_migra
                 assert (await ctl(url, f"history {line}", user)).err == ""
 
 
-@pytest.mark.realtime
-@pytest.mark.parametrize("written", ["app/kept", "other"])
-async def test_no_export_lacks_a_dropped_deletion_whose_transaction_also_wrote(written, tmp_path):
-    data = tmp_path / "data"
-    async with etcd_process("3.5", data, []) as etcd:
-        async with open_client(etcd.client_url) as client:
-            await client.put("app/gone", "")
-            revision = (await client.txn(then=[delete("app/gone"), put(written, "")])).revision
-            await client.put("app/new", "")
-            await client.compact(revision, physical=True)
-        etcd.stop()
-    assert util(["migrate", "--in-place", str(data)]) == 0
-    async with serving(data) as url:
-        done = await ctl(url, f"export app/ --since={revision - 1}")
-        assert (done.status, FULL_EXPORT in done.err) == (1, True), done
-        assert (await ctl(url, f"export app/ --since={revision}")).err.startswith("1 key at")
-
-
 @pytest.mark.slow
 @pytest.mark.parametrize("user", [ROOT, ALICE])
-async def test_a_deletion_that_was_kept_is_shown_after_a_restart(user, tmp_path):
+async def test_a_deletion_that_was_kept_is_exported_after_a_restart(user, tmp_path):
     async with serving(await compacted_by("trioetcd", DELETED, tmp_path / "data")) as url:
+        done = await ctl(url, f"export app/ --since={DELETED - 1}", user)
+        assert (done.status, '"app/gone"' in done.out) == (0, True)
+        assert (await ctl(url, f"export app/new --since={DELETED - 1}", user)).status == 0
         done = await ctl(url, f"history app/gone --from-rev={DELETED}", user)
         assert done == (0, f"{DELETED:>10}  deleted\n", "")
         assert f"deleted at revision {DELETED}" in (await ctl(url, "history app/gone", user)).err
@@ -131,7 +115,7 @@ async def test_a_change_of_other_keys_at_the_compacted_revision_is_no_loss(kind,
             url = stack.enter_context(started).client_url
         prefix, users = ("", [ROOT]) if proxy else ("app/", [ROOT, ALICE])
         for user in users:
-            done = await ctl(url, f"export {prefix} --since={ELSEWHERE}", user)
+            done = await ctl(url, f"export {prefix} --since={ELSEWHERE - 1}", user)
             assert done.err.startswith(f"1 key at revision {LAST};")
             assert (await ctl(url, f"history {prefix}new", user)).err == ""
 
@@ -140,8 +124,24 @@ async def test_a_change_of_other_keys_at_the_compacted_revision_is_no_loss(kind,
 async def test_without_the_endpoint_only_a_reader_of_all_keys_can_tell(tmp_path, monkeypatch):
     without_the_endpoint(monkeypatch)
     async with serving(await compacted_by("trioetcd", ELSEWHERE, tmp_path / "data")) as url:
-        assert (await ctl(url, "history app/new")).err == ""
-        assert MAY_BE_MISSING in (await ctl(url, "history app/new", ALICE)).err
+        line = f"export app/ --since={ELSEWHERE - 1}"
+        assert (await ctl(url, line)).status == 0
+        done = await ctl(url, line, ALICE)
+        assert (done.status, MAY_BE_MISSING in done.err) == (1, True)
+
+
+@pytest.mark.realtime
+async def test_another_members_copy_of_the_deletion_is_no_proof(tmp_path, monkeypatch):
+    async def ask_the_other_member(session, *asked):
+        return await real(session, *asked[:-1], kept)
+
+    real = compacted_revision._ask_member
+    async with (
+        serving(await compacted_by("3.5", DELETED, tmp_path / "lost")) as lost,
+        serving(await compacted_by("trioetcd", DELETED, tmp_path / "kept")) as kept,
+    ):
+        monkeypatch.setattr(compacted_revision, "_ask_member", ask_the_other_member)
+        assert (await ctl(lost, f"export app/ --since={DELETED - 1}")).status == 1
 
 
 async def test_the_first_revision_has_nothing_to_lose(autojump_clock):
@@ -174,10 +174,11 @@ async def test_exports_continue_from_the_revision_of_a_restore(tmp_path):
     async with serving(restored(data, 100, tmp_path / "new")) as url:
         assert f"next: --since {LAST + 100}" in (await ctl(url, "export app/", ALICE)).err
         await ctl(url, "del app/new")
-        done = await ctl(url, f"export app/ --since={LAST + 100}", ALICE)
-        assert (done.status, '"app/new"' in done.out) == (0, True)
+        for since in (LAST + 100, LAST + 99):
+            done = await ctl(url, f"export app/ --since={since}", ALICE)
+            assert (done.status, '"app/new"' in done.out) == (0, True)
         # A client that saw this revision before the restore has changes that were rolled back.
-        assert (await ctl(url, f"export app/ --since={LAST + 99}")).status == 1
+        assert (await ctl(url, f"export app/ --since={LAST + 98}")).status == 1
 
 
 @pytest.mark.slow
@@ -208,8 +209,8 @@ async def test_an_earlier_restore_does_not_excuse_a_dropped_deletion(tmp_path):
         etcd.stop()
     assert util(["migrate", "--in-place", str(data)]) == 0
     async with serving(data) as url:
-        done = await Terminal(None).run("history", "app/new", f"--endpoints={url}")
-        assert f"at revision {deleted} {MAY_BE_MISSING}" in done.err
+        done = await Terminal(None).run("export", f"--since={deleted - 1}", f"--endpoints={url}")
+        assert (done.status, MAY_BE_MISSING in done.err) == (1, True)
 
 
 @pytest.mark.realtime

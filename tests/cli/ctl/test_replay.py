@@ -195,7 +195,7 @@ async def test_a_user_with_a_prefix_exports_the_changes_of_a_large_range(kind, t
 
 
 @pytest.mark.parametrize("kind", SERVERS)
-async def test_a_deletion_at_the_compacted_revision_is_not_left_out(kind, tmp_path):
+async def test_a_deletion_at_the_compacted_revision_is_exported_or_refused(kind, tmp_path):
     async def export(since: int):
         return await Terminal(None).run("export", f"--since={since}", f"--endpoints={url}")
 
@@ -205,8 +205,12 @@ async def test_a_deletion_at_the_compacted_revision_is_not_left_out(kind, tmp_pa
         await client.put("later", "")
         await client.compact(3, physical=True)
         done = await export(2)
-        assert done.status == 1
-        assert "compacted up to revision 3" in done.err
+        if kind in ("3.4", "3.5"):
+            assert done.status == 1
+            assert "compacted up to revision 3" in done.err
+        else:
+            assert done.status == 0
+            assert '"gone"' in done.out
         assert "1 key at revision 4" in (await export(3)).err
 
 

@@ -46,8 +46,7 @@ class Replay:
     last: int
     ends_with_change: bool = False  # `last` is known to have changed one of the keys
     needs_puts: bool = True  # if not, reliable watches leave them out
-    # Fail if the store is compacted at `first`.  An old etcd drops that revision's deletions
-    # without a trace, and the data of any server may have come from one.
+    # Fail if the store is compacted at `first`, and its server may drop that revision's deletions.
     needs_all_deletions: bool = False
 
     async def events(self) -> AsyncGenerator[Event]:
@@ -67,7 +66,6 @@ class Replay:
         return self.last if found is None else found
 
     async def _batches(self) -> AsyncGenerator[Batch]:
-        await self._require_all_deletions()
         endpoints = (await self.session.client())._endpoints
         wanted = WatchRange(self.key, self.end, self.first)
         if await has_reliable_watches(self.session):
@@ -80,6 +78,7 @@ class Replay:
             if watch.next_revision > self.last or await has_reliable_watches(self.session):
                 return
             wanted = wanted._replace(start_revision=watch.next_revision)
+        await self._require_all_deletions()
         if (last := await self._last_change()) is None:  # `events` drops the other keys
             wanted, last = wanted._replace(key=ALL, range_end=ALL), self.last
         async with aclosing(

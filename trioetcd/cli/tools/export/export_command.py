@@ -7,6 +7,7 @@ from collections.abc import (
 from trioetcd.cli.console import ProgressBar
 from trioetcd.cli.ctl.command import Command, Invocation
 from trioetcd.cli.ctl.commands.keys import encoded
+from trioetcd.cli.ctl.compacted_revision import Changed, changed_at
 from trioetcd.cli.ctl.key_history import KeyHistory
 from trioetcd.cli.ctl.replay import Replay
 from trioetcd.cli.ctl.revisions import keys_at
@@ -82,9 +83,15 @@ async def _changes(
     ttls = _TTLs(session, client)
     if since < revision:
         start, end = prefix_range(prefix)
-        replay = Replay(session, start, end, since + 1, revision, needs_all_deletions=True)
+        history, first = KeyHistory(session, start), since + 1
+        replay = Replay(session, start, end, first, revision, needs_all_deletions=True)
+        # If the store is compacted at `first`, a deletion at that revision may be lost, unless the
+        # replay shows an event of it.
+        may_lack_deletion = await history.first_readable(since, first) == first
         try:
             async for event in replay.events():
+                if event.revision == first:
+                    may_lack_deletion = False
                 if is_note(event.key):
                     continue
                 last.pop(event.key, None)
@@ -97,17 +104,31 @@ async def _changes(
                 else:
                     last[event.key] = await _exported(event.kv, ttls)
         except Compacted as error:
-            compacted = await KeyHistory(session, start).first_readable(since, revision)
+            compacted = await history.first_readable(since, revision)
             raise CommandFailed(
                 f"cannot export the changes after revision {since}, because the history is "
                 f"compacted up to revision {compacted}; run a full export, without --since"
             ) from error
+        if may_lack_deletion:
+            await _require_change_elsewhere(session, start, end, first)
     for key, item in last.items():
         if item is None:
             with session.limit():
                 [kv] = await client.range(key, b"", revision=revision)
             item = await _exported(kv, ttls)
         yield item
+
+
+async def _require_change_elsewhere(
+    session: Session, start: bytes, end: bytes, compacted: int
+) -> None:
+    """Raise CommandFailed unless the compacted revision has changed only keys of other ranges."""
+    if await changed_at(session, start, end, compacted) is not Changed.OUTSIDE:
+        raise CommandFailed(
+            f"cannot export the changes after revision {compacted - 1}, because the history is "
+            f"compacted up to revision {compacted}, and a deletion at that revision may be "
+            "missing; run a full export, without --since"
+        )
 
 
 class _TTLs:

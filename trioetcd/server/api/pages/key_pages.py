@@ -2,7 +2,7 @@
 
 /debug/usage?key=&end=             what the keys of a range take, for `ctl du`
 /debug/changes?key=&first=&last=   when and by whom a key was changed, for `ctl history --who`
-/debug/compacted?key=&end=         what the compacted revision has changed, for `ctl history`
+/debug/compacted?key=&end=         what the compacted revision has changed, for `ctl export --since`
 """
 
 import json
