@@ -15,7 +15,6 @@ from functools import partial
 from trioetcd.actors.cluster.versions import parse_version
 from trioetcd.cli.ctl.endpoints import own_urls
 from trioetcd.cli.ctl.member_http import fetch_page
-from trioetcd.cli.ctl.prometheus import BUILD_INFO, parse
 from trioetcd.cli.ctl.session import Session
 from trioetcd.cli.errors import CommandFailed
 from trioetcd.wire.errors import EtcdError
@@ -70,7 +69,8 @@ async def _reliable_at(session: Session, endpoint: str) -> _Reliable:
             return _Reliable.ALL
         if _is_recent(versions["etcdserver"]):
             return _Reliable.MEMBER
-        is_trioetcd = BUILD_INFO in parse((await fetch("/metrics")).text).values
+        # The metrics would tell too, but etcd's have 150 KB.
+        is_trioetcd = b'"watch-hub"' in (await fetch("/debug/actors")).body
         return _Reliable.MEMBER if is_trioetcd else _Reliable.NONE
     # trioetcd's proxy sends all calls to one member, until that member fails.
     if b"trioetcd_grpc_proxy" in (await fetch("/proxy/metrics")).body:
