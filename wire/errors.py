@@ -496,6 +496,9 @@ BY_TEXT: dict[str, type[EtcdError]] = {
     if error.text
 }
 BY_TEXT["auth: revision in header is old"] = AuthOldRevision  # the text in 3.5.0 and 3.5.1
+# The texts in the maintenance calls of 3.4 and 3.5.
+BY_TEXT["auth: invalid auth token"] = InvalidAuthToken
+BY_TEXT["auth: user name is empty"] = UserEmpty
 
 
 # -- Invalid settings, which no server sends.

@@ -40,7 +40,6 @@ from trioetcd.wire.grpc.client.keepalive import ClientKeepAlive
 from trioetcd.wire.grpc.go_clients import NEVER_SENT
 from trioetcd.wire.grpc.metadata import MONITOR_AGENT
 from trioetcd.wire.http1.proxy import with_proxy
-from trioetcd.wire.http2.headers import Headers
 from trioetcd.wire.net.network import (
     LOOKUP_SECONDS,
     LookupFailed,
@@ -63,8 +62,6 @@ MIN_KEEP_ALIVE = 10.0
 TIMED_OUT = Reason("context deadline exceeded", Cause.DEADLINE)
 PEER_PORT = "this looks like a peer port, but --endpoints needs the client port, usually 2379"
 REFUSED_BEHIND_PROXY = "a member behind this proxy refuses clients; a read names the cause"
-# From the maintenance calls of etcd 3.4 and 3.5.  The client knows only the usual texts.
-_STALE_TOKEN = "auth: invalid auth token", "auth: user name is empty"
 _NO_SERVICE = re.compile(r"unknown service etcdserverpb\.(KV|Watch|Lease|Cluster|Maintenance|Auth)")
 
 
@@ -354,12 +351,6 @@ class Session:
         await self.wait_for_dns(self.access, [endpoint])
         with self.limit(seconds, endpoint):
             async with self._connect(self.access, [endpoint]) as client:
-                try:
-                    return await client.call(path, request, kind)
-                except Refused as error:
-                    if error.text not in _STALE_TOKEN or not client._endpoints.can_log_in:
-                        raise
-                await _renew(client, client._endpoints.probe_token or ())
                 return await client.call(path, request, kind)
 
     async def token_at(self, endpoint: str, refused: str) -> str:
@@ -368,9 +359,12 @@ class Session:
         Raises as `call` does, and AuthNotEnabled.
         """
         await self.wait_for_dns(self.access, [endpoint])
+        stale = ((b"token", refused.encode()),) if refused else ()
         with self.limit(endpoint=endpoint):
             async with self._connect(self.access, [endpoint]) as client:
-                metadata = await _renew(client, ((b"token", refused.encode()),) if refused else ())
+                credentials = client._endpoints._credentials
+                assert credentials is not None
+                metadata = await credentials.renew(client._endpoints._send_login, stale)
         if not metadata:
             raise AuthNotEnabled
         return dict(metadata)[b"token"].decode()
@@ -378,13 +372,6 @@ class Session:
     def show(self, answer: Answer) -> None:
         """Print an answer.  Raises CommandFailed if it has no form in the output format."""
         self.console.print(answer.show(self.style))
-
-
-async def _renew(client: Client, refused: Headers) -> Headers:
-    """Return the client's token, after a login if it has no other token than `refused`."""
-    endpoints = client._endpoints
-    assert endpoints._credentials is not None
-    return await endpoints._credentials.renew(endpoints._send_login, refused)
 
 
 def check_style(parsed: Parsed) -> None:
