@@ -93,6 +93,7 @@ SESSIONS = {
         "recovery.md#One member has lost its data",
         "recovery.md#Salvage a member",
     ),
+    "lost_majority": (*INSTALL, f"{PAGES}/lost_majority.md"),
     "space": (
         *INSTALL,
         "../../tests/docs/pages/full_database.md",
@@ -172,13 +173,16 @@ def play(*arguments: str) -> str:
     return done.stdout
 
 
+START = re.compile("systemctl (start|enable --now)")
+
+
 def restores() -> dict[str, str]:
     """The commands of each restore, with the next block if that is for the restored infra1."""
     found = {}
     for page in sorted(OPERATE.glob("*.md")):
         on_page = list(blocks(page))
         for block, after in zip_longest(on_page, on_page[1:]):
-            if re.search("(snapshot|backup) restore .*systemctl start", block.commands, re.DOTALL):
+            if re.search(f"(snapshot|backup) restore .*{START.pattern}", block.commands, re.DOTALL):
                 goes_on = after and after.commands.startswith("# on infra1\n")
                 found[block.where] = block.commands + (after.commands if goes_on else "")
     return found
@@ -203,7 +207,7 @@ def test_a_pasted_restore_starts_its_member_only_if_it_has_succeeded(commands: s
         test() {{ return {status}; }}
     """
     printed = subprocess.check_output(["bash", "-c", f"{stand_ins}\n{commands}\ntrue"], text=True)
-    assert ("systemctl start" in printed) == (status == 0)
+    assert bool(START.search(printed)) == (status == 0)
 
 
 IN_PLACE = {where: commands for where, commands in RESTORES.items() if "/restored/" in commands}
@@ -222,7 +226,7 @@ def test_a_pasted_restore_never_starts_the_old_data(commands: str, has_old_data:
     """
     script = f"{stand_ins}\n{commands.replace('/var/', './')}\ntrue"
     done = subprocess.run(["bash", "-c", script], cwd=tmp_path, capture_output=True, text=True)
-    assert ("systemctl start" in done.stdout) != has_old_data
+    assert bool(START.search(done.stdout)) != has_old_data
 
 
 def paste(page: str, containing: str, stand_ins: str, folder: Path) -> str:
@@ -240,6 +244,30 @@ def test_the_last_step_of_replacing_the_ca_can_be_repeated(tmp_path):
     stand_ins = 'scp() { cat "$1"; }; trioetcd() { true; }'
     for _ in range(2):
         assert paste("security.md", "-until-", stand_ins, tmp_path) == "new\nnew\n"
+
+
+@pytest.mark.parametrize("status", [0, 1])
+def test_the_force_needs_its_copy_of_the_data(status: int, tmp_path):
+    (tmp_path / "etc/etcd").mkdir(parents=True)
+    stand_ins = f"""
+        cp() {{ return {status}; }}
+        systemctl() {{ echo systemctl "$@"; }}
+        sed() {{ true; }}
+        trioetcd() {{ true; }}
+    """
+    printed = paste("recovery.md", "FORCE_NEW_CLUSTER", stand_ins, tmp_path)
+    assert bool(START.search(printed)) == (status == 0)
+    assert (tmp_path / "etc/etcd/etcd.env").exists() == (status == 0)
+
+
+@pytest.mark.parametrize("status", [0, 1])
+def test_the_root_password_stays_until_the_cluster_has_the_new_one(status: int, tmp_path):
+    file = tmp_path / "root/prod/root-password"
+    file.parent.mkdir(parents=True)
+    file.write_text("old\n")
+    stand_ins = f"openssl() {{ echo new; }}; trioetcd() {{ return {status}; }}"
+    paste("security.md", "user passwd root", stand_ins, tmp_path)
+    assert file.read_text() == ("old\n" if status else "new\n")
 
 
 def test_a_move_to_an_existing_directory_leaves_the_member_running(tmp_path):
