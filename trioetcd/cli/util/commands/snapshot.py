@@ -116,8 +116,8 @@ def restore_snapshot(invocation: Invocation) -> None:
         _log().info(
             f"the revision jumps from {revision} to {revision + bump}, and earlier revisions are "
             "marked as compacted; check that clients have seen no higher one, as after an earlier "
-            "restore; the snapshot file keeps its history, and --bump-revision=0 restores the "
-            "exact state"
+            "restore or --force-new-cluster; the snapshot file keeps its history, and "
+            "--bump-revision=0 restores the exact state"
         )
 
 
