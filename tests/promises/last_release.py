@@ -26,6 +26,10 @@ BREAKS: dict[str, str] = {
     "tests/embedding/test_asyncio_in_trio.py::test_without_trio_asyncio_only_this_call_fails": (
         "from trioetcd.aio import trio_asyncio"
     ),
+    # It expects the word "histories" from `doctor`.
+    "tests/cli/tools/doctor/advice/test_etcd.py::test_a_move_from_etcd_is_finished": (
+        "`lineage` for what they called"
+    ),
 }
 
 OF_THE_RELEASE = ("docs", "examples")  # some tests run the manual's code

@@ -21,6 +21,7 @@ RETIRED = Path(__file__).with_name("retired")  # support modules that only relea
 # Text of the release's pages and examples, and what the changelog's steps turn it into.
 UPGRADE_STEPS: dict[str, dict[str, str]] = {  # by file
     "docs/library/clients.md": {"import trio_asyncio": "from trioetcd.aio import trio_asyncio"},
+    "docs/tutorial.md": {"history …": "timeline …"},
 }
 
 
