@@ -97,13 +97,13 @@ class Browser:
             for message in map(json.loads, messages):
                 if message.get("id") in self._waiting:
                     self._waiting.pop(message["id"]).send_nowait(message)
-                elif message.get("params", {}).get("type") == "beforeunload":
-                    await self._leave(message["sessionId"])
+                elif message.get("method") == "Page.javascriptDialogOpening":
+                    await self._agree(message["sessionId"])
                 else:
                     self._hear(message)
 
-    async def _leave(self, session: str) -> None:
-        """Agree to leave a page that has something unsaved."""
+    async def _agree(self, session: str) -> None:
+        """Agree to a question, such as whether to leave.  An open one would block the page."""
         await self._send(session, "Page.handleJavaScriptDialog", {"accept": True})
 
     async def _send(self, session: str, method: str, parameters: object, number: int = 0) -> None:

@@ -45,7 +45,6 @@ async def test_a_double_click_removes_one_quota(page: Page, ours):
     for prefix in ("double/a", "double/b"):
         await ours.maintenance.set_quota(prefix, max_keys=9)
     await go(page, "/c/ours/quotas")
-    await page.run("void (window.confirm = () => true)")
     sent = await double_click(page, "Remove", "main.querySelectorAll('tbody tr').length == 1")
     assert sent == ["remove-quota"]
     assert [one.prefix for one in await ours.maintenance.quotas()] == [b"double/b"]
