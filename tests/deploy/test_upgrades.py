@@ -10,7 +10,7 @@ from itertools import count
 import pytest
 import yaml
 
-from tests.deploy.api_server import CHART, Release, api_server
+from tests.deploy.api_server import CHART, PLAIN, Release, api_server
 from tests.deploy.commands import PATIENCE, Failed, background
 from tests.interop.misfortunes import until
 from tests.prerequisites import require_program
@@ -141,7 +141,7 @@ def test_the_last_release_is_upgraded_with_a_sick_pod_and_rolled_back(
     unpack(LAST_RELEASE, tmp_path, "deploy/helm")
     old_chart = tmp_path / "deploy/helm/trioetcd"
     flags = f"--server-side={server_side}", "--set=minReadySeconds=0"
-    cluster.helm("install", "etcd", old_chart, *flags)
+    cluster.helm("install", "etcd", old_chart, *flags, f"--set={PLAIN}")
     cluster.report(READY, 1, 2)
     claims = cluster.api("persistentvolumeclaims")["items"]
     cluster.set(MORE_MEMORY)
