@@ -41,6 +41,8 @@ async def test_an_outvoted_member_is_saved_read_and_replaced(tmp_path):
         await operator.serve(odd)
         await operator.cluster.move_leader(odd)
         await until(lambda: refuses_clients(odd))
+        # The refusal does not wait for the disk, and only a stored one outlasts a kill.
+        await until(lambda: b"is_outvoted" in (data_of(odd) / "member/identity").read_bytes())
         await odd.end()
         operator.start(odd)
         await until(lambda: odd.status())
