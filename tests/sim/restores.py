@@ -12,8 +12,8 @@ from tests.sim.member import FaultyMember
 from trioetcd.actors.backend.engine import MemoryEngine
 from trioetcd.actors.bolt.snapshot_file import file_pieces
 from trioetcd.actors.cluster.initial_cluster import format_initial_cluster
+from trioetcd.actors.mvcc.revision_jump import CLOCK_START
 from trioetcd.server.offline.restore import RestoreTask, restore
-from trioetcd.server.offline.revision_jump import CLOCK_START
 from trioetcd.server.offline.salvage import Salvaged, Salvager
 from trioetcd.server.storage.data_directory import Paths
 from trioetcd.testing.machine import Mount

@@ -18,9 +18,9 @@ from tests.sim.joining import FAST, joining, outcome
 from tests.sim.member import FaultyMember
 from tests.sim.restores import restore_member, salvage
 from trioetcd.actors.backend.buckets import BUMPED_REVISION, META
+from trioetcd.actors.mvcc.revision_jump import BUMP
 from trioetcd.actors.snapshot.recovery import recover
 from trioetcd.errors import Compacted
-from trioetcd.server.offline.revision_jump import BUMP
 from trioetcd.server.storage.storage import JUMP_NOTE, Storage
 
 pytestmark = pytest.mark.slow

@@ -334,7 +334,7 @@ class BadDays:
         with (
             patch("time.time", true_time),
             patch("trioetcd.server.offline.archive.points.PATIENCE", 0),
-            patch("trioetcd.server.offline.revision_jump.CLOCK_START", 1_600_000_000),
+            patch("trioetcd.actors.mvcc.revision_jump.CLOCK_START", 1_600_000_000),
         ):
             yield
 

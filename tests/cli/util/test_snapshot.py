@@ -15,6 +15,7 @@ from tests.server.node.caller import Caller
 from trioetcd.actors.backend.lmdb_engine import LMDBEngine
 from trioetcd.actors.bolt.snapshot_contents import buckets_of
 from trioetcd.actors.bolt.writer import BoltWriter
+from trioetcd.actors.mvcc.revision_jump import revision_by_clock
 from trioetcd.actors.mvcc.rows import encode_put, row_key
 from trioetcd.actors.wal.disk import RealDisk
 from trioetcd.cli.main import main
@@ -22,7 +23,6 @@ from trioetcd.cli.util import read_progress
 from trioetcd.cli.util.commands.snapshot import show_size
 from trioetcd.server.api.services.snapshot import PATH
 from trioetcd.server.config.node_settings import NodeSettings
-from trioetcd.server.offline.revision_jump import revision_by_clock
 from trioetcd.wire.errors import Compacted
 from trioetcd.wire.pb import etcdserverpb
 

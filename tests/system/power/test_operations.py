@@ -24,9 +24,9 @@ from tests.polling import until
 from tests.seams import open_cluster, open_node
 from tests.system.power.drives import MOUNT_OPTIONS, Drive, open_drive
 from trioetcd import NodeSettings, StartError
+from trioetcd.actors.mvcc.revision_jump import BUMP
 from trioetcd.actors.snapshot.actor import Retention
 from trioetcd.cli.util.main import util
-from trioetcd.server.offline.revision_jump import BUMP
 from trioetcd.server.startup import spare_database
 
 KEYS = 10

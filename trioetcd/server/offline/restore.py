@@ -40,6 +40,7 @@ from trioetcd.actors.cluster.initial_cluster import (
 )
 from trioetcd.actors.cluster.member import Member, cluster_id, conf_state_json, format_id
 from trioetcd.actors.cluster.urls import check_urls
+from trioetcd.actors.mvcc.revision_jump import snapshot_jump
 from trioetcd.actors.mvcc.rows import FIRST_REVISION, parse_row_key, row_key
 from trioetcd.actors.raft.types import ConfState, HardState, Snapshot, SnapshotMetadata
 from trioetcd.actors.snapshot import files
@@ -48,7 +49,6 @@ from trioetcd.actors.wal.disk import Disk
 from trioetcd.actors.wal.records import SnapshotRecord
 from trioetcd.actors.wal.writer import LogWriter
 from trioetcd.server.log_messages import member_fields
-from trioetcd.server.offline.revision_jump import snapshot_jump
 from trioetcd.server.storage.leftovers import RESTORING
 from trioetcd.wire.net.dns import resolve_blocking
 from trioetcd.wire.pb import etcdserverpb

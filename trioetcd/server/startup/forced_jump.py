@@ -27,6 +27,7 @@ from trioetcd.actors.backend.buckets import META
 from trioetcd.actors.backup.own_histories import read_own_histories, write_own_histories
 from trioetcd.actors.bolt.snapshot_file import SnapshotRefused, file_pieces
 from trioetcd.actors.cluster.origin import Origin, digest
+from trioetcd.actors.mvcc.revision_jump import snapshot_jump
 from trioetcd.actors.raft.types import Entry, Snapshot
 from trioetcd.actors.snapshot import files
 from trioetcd.actors.wal.disk import DiskFull, write_file
@@ -36,7 +37,6 @@ from trioetcd.server.errors import StartError
 from trioetcd.server.healing.beginning import first_in_log
 from trioetcd.server.log_messages import member_fields
 from trioetcd.server.offline.restore import bumped_rows, log_jump
-from trioetcd.server.offline.revision_jump import snapshot_jump
 from trioetcd.server.storage.disk_policy import lack_of_room_to_join
 from trioetcd.server.storage.offline_state import OfflineState
 from trioetcd.server.storage.storage import Storage, applied_position

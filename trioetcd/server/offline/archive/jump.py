@@ -1,14 +1,14 @@
-"""How far the revision jumps when an archive is restored; `revision_jump.py` says why it does."""
+"""How far the revision jumps when an archive is restored; `mvcc/revision_jump.py` says why."""
 
 import math
 import time
 
 from trioetcd.actors.backup.chain import Chain
 from trioetcd.actors.cluster.member import cluster_id
+from trioetcd.actors.mvcc.revision_jump import BUMP, revision_by_clock
 from trioetcd.server.offline.archive.clocks import age
 from trioetcd.server.offline.archive.errors import AlreadyRestored, ClockBeforeEnd, JumpTooSmall
 from trioetcd.server.offline.archive.histories import is_restored
-from trioetcd.server.offline.revision_jump import BUMP, revision_by_clock
 
 
 def archive_jump(

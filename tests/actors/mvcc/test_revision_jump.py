@@ -2,7 +2,7 @@
 
 import pytest
 
-from trioetcd.server.offline.revision_jump import (
+from trioetcd.actors.mvcc.revision_jump import (
     BUMP,
     CLOCK_START,
     revision_by_clock,
