@@ -3,10 +3,15 @@
 Clients remember revisions, as the positions of watches and as fencing tokens.  A restored cluster
 therefore begins above all revisions of the old cluster, and above those of any earlier restore,
 which may have served clients without leaving a trace.  Only the time can order such restores.
+
+Members that restore a snapshot separately share no time, and former voters that start again do not
+jump at all.  Their cluster can only recognize the revisions of a higher jump, when clients bring
+them.
 """
 
 BUMP = 1_000_000_000  # revisions: more than a cluster makes after the point that is restored
-CLOCK_START, REVISIONS_PER_SECOND = 1_767_225_600, 100_000  # 2026; below 10**14 for 30 years
+CLOCK_START, REVISIONS_PER_SECOND = 1_767_225_600, 100_000  # 2026
+CLOCK_REVISIONS = range(2 * 10**12, 10**14)  # of the 30 years from August 2026
 
 
 def revision_by_clock(unix_seconds: float) -> int:
@@ -28,3 +33,14 @@ def snapshot_jump(revision: int, members: int, unix_seconds: float) -> int:
         return BUMP
     by_clock = revision_by_clock(unix_seconds) - revision
     return max(by_clock, BUMP + by_clock % BUMP)
+
+
+def is_abandoned(wanted: int, revision: int) -> bool:
+    """Whether a store at `revision` takes `wanted` for a revision of a cluster that jumped higher.
+
+    A watch from there would wait for ever.  Some clients choose a huge revision to get no events,
+    so only those count that a jump can have given: the clock's, or any below them if this store
+    has jumped too.
+    """
+    lowest = BUMP if revision >= BUMP else CLOCK_REVISIONS.start
+    return max(lowest, revision + BUMP // 2) <= wanted < CLOCK_REVISIONS.stop

@@ -19,6 +19,7 @@ from sortedcontainers import SortedDict
 from trioetcd.actors.auth.permissions import OPEN_END, KeyRanges
 from trioetcd.actors.auth.usage import Access, Action
 from trioetcd.actors.mvcc.change_feed import ChangeFeed, Event
+from trioetcd.actors.mvcc.revision_jump import is_abandoned
 from trioetcd.actors.watch.catchup import CatchUp, EventSource, send_in_parts
 from trioetcd.actors.watch.encoding import (
     CANCELED,
@@ -327,6 +328,8 @@ class WatchSet:
             self.position = self.store.revision
         if watcher.next_revision <= self.position:
             return self.behind.add(watcher)
+        if watcher.start_revision and is_abandoned(watcher.next_revision, self.position):
+            return self._cancel_compacted(watcher, self.store.revision)
         if not feed.is_active:
             feed.activate(self.position)
         if watcher.next_revision == self.position + 1:
@@ -460,17 +463,17 @@ class WatchSet:
         for watcher in outcome.blocked:
             self._block(watcher)
         for watcher in outcome.compacted:
-            self._cancel_compacted(watcher)
+            self._cancel_compacted(watcher, self.store.compact_revision)
         for stream in dict.fromkeys(watcher.stream for watcher in outcome.caught_up):
             if stream.deferred_progress:
                 self._answer_progress(stream)
 
-    def _cancel_compacted(self, watcher: Watcher) -> None:
-        """Cancel a watch whose history was compacted.
+    def _cancel_compacted(self, watcher: Watcher, available: int) -> None:
+        """Cancel a watch whose history is gone, and name a revision that is `available` instead.
 
         Its id stays in use until the client cancels it, as in etcd.
         """
-        fields = watcher.id_field + compacted_fields(self.store.compact_revision)
+        fields = watcher.id_field + compacted_fields(available)
         if not watcher.stream.sink.offer(frame(self.header(0), fields)):
             return self._block(watcher)
         watcher.state = State.COMPACTED

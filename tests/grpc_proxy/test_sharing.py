@@ -4,6 +4,7 @@ import pytest
 
 from tests.grpc_proxy.simulation import revisions
 from tests.grpc_proxy.world import WATCH, World, simulated
+from trioetcd.actors.mvcc.revision_jump import BUMP, CLOCK_REVISIONS
 from trioetcd.grpc_proxy.watches.batches import RESPONSE_BYTES, Reassembler, merged
 from trioetcd.grpc_proxy.watches.sharing import Client, Feed, Sharing
 from trioetcd.wire.grpc.framing import PREFIX_BYTES
@@ -22,11 +23,15 @@ def revisions_in(message: pb.WatchResponse) -> list[int]:
 class Recorder(list):
     """A `Sink` that keeps the revisions of its events."""
 
+    compacted = 0
+
     def accepts(self, size: int) -> bool:
         return True
 
     def send(self, data: bytes, rest=()) -> None:
-        self += revisions_in(pb.WatchResponse.FromString(data[PREFIX_BYTES:]))
+        message = pb.WatchResponse.FromString(data[PREFIX_BYTES:])
+        self += revisions_in(message)
+        self.compacted = self.compacted or message.compact_revision
 
     def wake(self) -> None:
         pass
@@ -70,6 +75,18 @@ def test_after_a_restore_new_watchers_begin_at_the_lower_revision():
     new = cluster.watch(10)
     cluster.sharing.receive(cluster[0], response(101, 11, 101))
     assert (old, new) == ([101], [11, 101])
+
+
+def test_watchers_from_an_abandoned_jump_are_told_to_list_again():
+    cluster, forced = Cluster(), CLOCK_REVISIONS[0]
+    waiting, behind = cluster.watch(forced + 10), cluster.watch(forced + 10, start=forced + 5)
+    shared, catch_up = cluster
+    shared.is_open = False
+    new, resuming = cluster.watch(BUMP), cluster.watch(BUMP, start=forced + 11)
+    cluster.open(catch_up, BUMP)
+    cluster.sharing.receive(shared, response(BUMP + 1, BUMP + 1))
+    assert [one.compacted for one in (waiting, behind, resuming, new)] == [BUMP, BUMP, BUMP, 0]
+    assert (new, cluster) == ([BUMP + 1], [shared])
 
 
 def test_a_compaction_spares_the_watchers_that_need_nothing_before_it():

@@ -1,10 +1,11 @@
-"""The default jump of `snapshot restore`."""
+"""The default jump of `snapshot restore`, and the revisions of clusters that were given up."""
 
 import pytest
 
 from trioetcd.actors.mvcc.revision_jump import (
     BUMP,
     CLOCK_START,
+    is_abandoned,
     revision_by_clock,
     snapshot_jump,
 )
@@ -34,3 +35,27 @@ def test_a_second_restore_of_a_snapshot_begins_above_the_first(revision):
 @pytest.mark.parametrize("members", [2, 3])
 def test_several_members_agree_whenever_they_restore(members):
     assert {snapshot_jump(one, members, now) for one in REVISIONS for now in (0, NOW)} == {BUMP}
+
+
+@pytest.mark.parametrize("members", [1, 3])
+@pytest.mark.parametrize("revision", [1, 10**6, BUMP + 5])
+def test_a_restore_of_several_members_recognizes_the_revisions_of_a_later_jump(revision, members):
+    restored = revision + snapshot_jump(revision, 3, NOW)
+    later = restored + 10**6 + snapshot_jump(restored + 10**6, members, NOW)
+    assert is_abandoned(later, restored)
+
+
+def test_former_voters_recognize_the_revisions_of_a_forced_member():
+    assert is_abandoned(BY_CLOCK, 53)
+
+
+@pytest.mark.parametrize("revision", [1, BUMP + 1, BY_CLOCK])
+def test_a_lagging_member_and_a_watch_of_the_future_are_left_alone(revision):
+    lost_leader = 2**63 - 3  # Go's proxy watches from this revision, to notice only errors
+    for start in (1, revision, revision + 1, revision + 10**8, 10**15, lost_leader):
+        assert not is_abandoned(start, revision)
+
+
+@pytest.mark.parametrize("start", [10**9, 2**31, 2**32, 10**12, 2**40])
+def test_a_store_that_never_jumped_waits_for_large_revisions_as_etcd_does(start):
+    assert not is_abandoned(start, 1)

@@ -5,6 +5,7 @@ from itertools import permutations
 import pytest
 
 from tests.actors.watch.world import Client, World, new_store
+from trioetcd.actors.mvcc.revision_jump import CLOCK_REVISIONS
 from trioetcd.actors.watch import hub
 from trioetcd.actors.watch.watcher import State
 
@@ -73,6 +74,22 @@ def test_an_open_end_includes_every_key_from_its_start(world):
     world.watch(stream, b"b", range_end=b"\0")
     world.put(b"a", b"b", b"c")
     assert world.lines(stream)[1:] == ["4 #0 +b=v@3 +c=v@4"]
+
+
+@pytest.mark.parametrize("limit", [1, 10])
+def test_a_watch_from_an_abandoned_jump_is_told_to_list_again(world, limit):
+    world.put(b"a")
+    stream = world.client(limit)
+    world.watch(stream, b"a", start_revision=CLOCK_REVISIONS[0])
+    lines = world.lines(stream)
+    world.watches.unblock(stream)
+    world.put(b"a")
+    assert lines == ["2 #0 created", "0 #0 canceled compacted 2"][:limit]
+    assert world.lines(stream) == ([] if limit > 1 else ["0 #0 canceled compacted 3"])
+    assert world.watches.watchers == 0
+    assert not world.store.change_feed.is_active
+    world.watches.cancel(stream, 0)
+    assert world.lines(stream) == ["3 #0 canceled"]
 
 
 def test_too_many_watches_are_refused(world, monkeypatch):

@@ -1,6 +1,7 @@
 """The calls of the table.  Each function takes a key that no other call writes."""
 
 from tests.interop.answers.applications import Call
+from trioetcd.actors.mvcc.revision_jump import CLOCK_REVISIONS
 from trioetcd.wire.pb import etcdserverpb as pb
 from trioetcd.wire.pb import v3lockpb
 
@@ -48,6 +49,13 @@ def _txn(lines: list[str], operations: list) -> Call:
 def watch(key: str) -> Call:
     request = pb.WatchRequest(create_request={"key": WATCHED.encode(), "start_revision": 2})
     words = "watch", WATCHED, "--rev=2"
+    return Call("etcdserverpb.Watch/Watch", "watch", request, pb.WatchResponse, words)
+
+
+def watch_after_abandoned_jump(key: str) -> Call:
+    start = CLOCK_REVISIONS[0]
+    request = pb.WatchRequest(create_request={"key": key.encode(), "start_revision": start})
+    words = "watch", key, f"--rev={start}"
     return Call("etcdserverpb.Watch/Watch", "watch", request, pb.WatchResponse, words)
 
 

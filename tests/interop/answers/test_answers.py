@@ -116,6 +116,7 @@ TABLE = [
     Row(causes.revoked_role, calls.watch, COMPACTED, is_midway=True, has_login=True),
     Row(causes.deleted_user, calls.watch, COMPACTED, is_midway=True, has_login=True),
     Row(causes.auth_enable, calls.watch, "log in", AN_ERROR, COMPACTED, is_midway=True),
+    Row(causes.nothing, calls.watch_after_abandoned_jump, COMPACTED),
     Row(causes.slow_reader, calls.watch, AN_ERROR, SUCCESS, is_midway=True),
     Row(causes.stalled_snapshot, calls.snapshot, errors.ClientStalled.text),
 ]

@@ -15,6 +15,7 @@ from collections.abc import Sequence
 from dataclasses import dataclass, field
 from typing import NamedTuple, Protocol
 
+from trioetcd.actors.mvcc.revision_jump import is_abandoned
 from trioetcd.actors.watch.encoding import (
     CANCELED,
     CREATED,
@@ -194,7 +195,9 @@ class Sharing:
         watcher.client.respond(header, revision, watcher.id_field + CREATED)
         watcher.client.revision = max(watcher.client.revision, revision)
         watcher.next = watcher.start or revision + 1
-        if watcher.next < shared.floor or may_be_compacted:
+        if is_abandoned(watcher.next, header.revision):
+            self._end_compacted(watcher, header, header.revision)
+        elif watcher.next < shared.floor or may_be_compacted:
             self._catch_up(watcher)
         else:
             self._move(watcher, shared)
@@ -292,13 +295,17 @@ class Sharing:
             if response.cancel_reason == DENIED and not response.created:
                 self._denied(feed, response.header)
         elif response.created:
-            self._opened(feed, response.header.revision)
+            self._opened(feed, response.header)
         elif response.events:
             self._publish(feed, Batch(response))
         else:
             self._notify(feed, response.header)
 
-    def _opened(self, feed: Feed, revision: int) -> None:
+    def _opened(self, feed: Feed, header: pb.ResponseHeader) -> None:
+        revision = header.revision
+        for watcher in list(feed.watchers):
+            if is_abandoned(max(watcher.next, feed.next), revision):
+                self._end_compacted(watcher, header, revision)
         if not feed.owner and revision < feed.next - 1:
             # The member lags, or was restored from a backup.  New watchers begin at its revision.
             return self._reset(feed)
@@ -322,13 +329,17 @@ class Sharing:
                 self._end(watcher, header, denial)
 
     def _compacted(self, feed: Feed, response: pb.WatchResponse) -> None:
-        """End the watchers that need compacted revisions.  Their ids stay in use, as in etcd."""
+        """End the watchers that need compacted revisions."""
         self._reset(feed)
         for watcher in list(feed.watchers):
             if watcher.next < response.compact_revision:
-                fields = watcher.id_field + compacted_fields(response.compact_revision)
-                watcher.client.respond(response.header, response.header.revision, fields)
-                self._remove(watcher)
+                self._end_compacted(watcher, response.header, response.compact_revision)
+
+    def _end_compacted(self, watcher: Watcher, header: pb.ResponseHeader, available: int) -> None:
+        """End a watcher whose history is gone.  Its id stays in use, as in etcd."""
+        fields = watcher.id_field + compacted_fields(available)
+        watcher.client.respond(header, header.revision, fields)
+        self._remove(watcher)
 
     def _publish(self, feed: Feed, batch: Batch) -> None:
         # Decided once for each client, so that its watchers of one range stay together.  A catch-up
