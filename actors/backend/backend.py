@@ -20,27 +20,35 @@ from trioetcd.actors.backend.row_cache import RowCache
 from trioetcd.wire.support.invariant import invariant
 
 ROW_BYTES = 96  # memory of one pending row, in addition to its key and value
+PART_ROWS = 40_000  # in one dictionary of a layer; its last growth takes 1 to 2 ms
+
+type Changes = dict[bytes, bytes | None]
 
 
 class Layer:
     """Changes by bucket and key.  A value of None is a deletion.
 
     Bucket KEY may have a million changes, so `order` lists the keys of its new rows.  They come in
-    the order of their revisions and need no sorting.
+    the order of their revisions and need no sorting.  A large deletion is divided among several
+    dictionaries, because each grows in one step.  A later part hides the earlier ones.
     """
 
-    __slots__ = ("buckets", "bytes", "order", "others", "removes_rows", "rows")
+    __slots__ = ("bytes", "order", "others", "parts", "removes_rows", "rows")
 
     def __init__(self) -> None:
-        self.buckets: dict[str, dict[bytes, bytes | None]] = {name: {} for name in ALL}
-        self.rows = self.buckets[KEY]
+        self.parts: dict[str, list[Changes]] = {name: [{}] for name in ALL}  # by bucket
+        self.rows = self.parts[KEY][-1]
         self.order: list[bytes] = []
         self.others = 0  # changes of the other buckets, repeated ones included
         self.removes_rows = False  # of bucket KEY
         self.bytes = 0  # of memory, with ROW_BYTES for each change
 
     def __len__(self) -> int:
-        return sum(map(len, self.buckets.values()))
+        return sum(len(changes) for _, changes in self.changes())
+
+    def changes(self) -> list[tuple[str, Changes]]:
+        """Return each part with its bucket, in the order in which they must be written."""
+        return [(bucket, part) for bucket, parts in self.parts.items() for part in parts]
 
     @property
     def stored_bytes(self) -> int:
@@ -53,10 +61,12 @@ class Layer:
         Python frees a whole dictionary in one step, which would block the event loop.
         """
         del self.order[-rows:]
-        for changes in self.buckets.values():
-            for _ in range(min(rows, len(changes))):
+        for _, changes in self.changes():
+            count = min(rows, len(changes))
+            rows -= count
+            for _ in range(count):
                 changes.popitem()
-        return any(self.buckets.values())
+        return len(self) > 0
 
     def keys(self, bucket: str, start: bytes, stop: bytes | None, limit: int) -> list[bytes]:
         """Return the first `limit` keys that were put with start <= key < stop, in order."""
@@ -67,7 +77,7 @@ class Layer:
             return order[first : min(end, first + limit)]
         return sorted(
             key
-            for key, value in self.buckets[bucket].items()
+            for key, value in self.parts[bucket][0].items()
             if value is not None and start <= key and (stop is None or key < stop)
         )[:limit]
 
@@ -98,6 +108,7 @@ class Backend:
         self.listed = RowCache()  # for ranges that `RangeCursor` reads in one step
         self._pending = Layer()
         self._committing: Layer | None = None
+        self._row_parts = [self._pending.rows]  # of bucket KEY in both layers, the newest first
         self.applied_index = _number(engine.get(META, CONSISTENT_INDEX))
         self.applied_term = _number(engine.get(META, TERM))
         self.durable_index = self.applied_index
@@ -107,7 +118,7 @@ class Backend:
     def put(self, bucket: str, key: bytes, value: bytes) -> None:
         if bucket == KEY:
             return self.put_row(key, value)
-        self._pending.buckets[bucket][key] = value
+        self._pending.parts[bucket][0][key] = value
         self._pending.others += 1
         self._pending.bytes += len(key) + len(value) + ROW_BYTES
 
@@ -118,10 +129,21 @@ class Backend:
         pending.order.append(revision)
         pending.bytes += len(value) + ROW_BYTES
 
+    def put_rows(self, revisions: list[bytes], values: list[bytes]) -> None:
+        """Like `put_row`, for a slice of a write that may have a million rows."""
+        pending = self._pending
+        if len(pending.rows) >= PART_ROWS:
+            pending.rows = {}
+            pending.parts[KEY].append(pending.rows)
+            self._row_parts.insert(0, pending.rows)
+        pending.rows.update(zip(revisions, values, strict=True))
+        pending.order += revisions
+        pending.bytes += sum(map(len, values)) + ROW_BYTES * len(values)
+
     def delete(self, bucket: str, key: bytes) -> None:
         if bucket == KEY:
             return self.remove_rows([key])
-        self._pending.buckets[bucket][key] = None
+        self._pending.parts[bucket][0][key] = None
         self._pending.others += 1
         self._pending.bytes += len(key) + ROW_BYTES
 
@@ -172,25 +194,26 @@ class Backend:
     def _layers(self) -> list[Layer]:
         return [layer for layer in (self._committing, self._pending) if layer is not None]
 
+    def _parts(self, bucket: str) -> list[Changes]:
+        """Return the uncommitted changes of a bucket, the oldest first."""
+        return [part for layer in self._layers() for part in layer.parts[bucket] if part]
+
     # -- Reads
 
     def get(self, bucket: str, key: bytes) -> bytes | None:
-        value: bytes | _Missing | None = self._pending.buckets[bucket].get(key, MISSING)
-        if value is MISSING and self._committing is not None:
-            value = self._committing.buckets[bucket].get(key, MISSING)
-        if value is MISSING:
-            return self.engine.get(bucket, key)
-        return value  # type: ignore[return-value]  # MISSING is gone
+        for changes in reversed(self._parts(bucket)):
+            if key in changes:
+                return changes[key]
+        return self.engine.get(bucket, key)
 
     def row(self, revision: bytes) -> bytes | None:
         """Return a row of bucket KEY.
 
         Called for every key that is read, so it repeats the code of `get`.
         """
-        if revision in self._pending.rows:
-            return self._pending.rows[revision]
-        if self._committing is not None and revision in self._committing.rows:
-            return self._committing.rows[revision]
+        for changes in self._row_parts:
+            if revision in changes:
+                return changes[revision]
         return self.engine.get(KEY, revision)
 
     def rows_up_to(self, revisions: list[bytes], max_bytes: int) -> list[bytes | None]:
@@ -212,9 +235,9 @@ class Backend:
     def _each_row(self, revisions: list[bytes]) -> Iterator[bytes | None]:
         """Iterate over rows of bucket KEY.  Each is read lazily."""
         found = self.engine.rows(revisions)
-        for layer in (self._committing, self._pending):
-            if layer is not None and layer.rows:
-                found = map(layer.rows.get, revisions, found, strict=False)  # else the value below
+        for changes in reversed(self._row_parts):
+            if changes:
+                found = map(changes.get, revisions, found, strict=False)  # else the value below
         return found
 
     def wrong_row(self) -> DatabaseDamaged:
@@ -238,12 +261,8 @@ class Backend:
         whether more rows may follow.  The work grows with the rows returned, not with the
         uncommitted ones.
         """
-        layers = [
-            layer
-            for layer in (self._committing, self._pending)
-            if layer is not None and layer.buckets[bucket]
-        ]
-        if not layers:
+        parts = self._parts(bucket)
+        if not parts:
             return self.engine.scan(bucket, start, stop, limit, max_bytes)
         found: list[Row] = []
         # Each pass merges the next rows of the database and of both layers.  A layer's value hides
@@ -253,7 +272,7 @@ class Backend:
             stored = self.engine.scan(bucket, start, stop, wanted, max_bytes)
             rows: dict[bytes, bytes | None] = dict(stored)
             sources = [list(rows)]
-            for layer in layers:
+            for layer in self._layers():
                 sources.append(layer.keys(bucket, start, stop, wanted))
                 rows.update(dict.fromkeys(sources[-1]))
             keys = sorted(rows)
@@ -265,8 +284,8 @@ class Backend:
             if ends:
                 del keys[bisect_right(keys, min(ends)) :]
             values = list(map(rows.get, keys))
-            for layer in layers:
-                values = list(map(layer.buckets[bucket].get, keys, values, strict=False))
+            for changes in parts:
+                values = list(map(changes.get, keys, values, strict=False))
             found += [
                 (key, value) for key, value in zip(keys, values, strict=True) if value is not None
             ]
@@ -286,6 +305,7 @@ class Backend:
         self.put(META, CONSISTENT_INDEX, self.applied_index.to_bytes(8, "big"))
         self.put(META, TERM, self.applied_term.to_bytes(8, "big"))
         self._committing, self._pending = self._pending, Layer()
+        self._row_parts.insert(0, self._pending.rows)
         self._committing_index = self.applied_index
         return self._committing
 
@@ -293,6 +313,7 @@ class Backend:
         """Drop the committing layer, whose changes are durable and visible in the database."""
         invariant(self._committing is not None, "no commit to finish")
         self._committing = None
+        self._row_parts = self._pending.parts[KEY][::-1]
         self.durable_index = self._committing_index
 
 
@@ -313,13 +334,6 @@ def limit_bytes[Change: (Row, tuple[bytes, bytes | None])](
 
 def _size(rows: Sequence[tuple[bytes, bytes | None]]) -> int:
     return sum([len(value) for _, value in rows if value is not None])
-
-
-class _Missing:
-    pass
-
-
-MISSING = _Missing()
 
 
 def _number(row: bytes | None) -> int:

@@ -191,7 +191,7 @@ async def _write(layer: Layer, backend: Backend) -> None:
 
 def _write_slices(layer: Layer, engine: Engine) -> Iterator[None]:
     """New rows of bucket KEY are appended, because they come in order and after all others."""
-    for bucket, changes in layer.buckets.items():
+    for bucket, changes in layer.changes():
         rows = iter(changes.items())
         while some := list(islice(rows, SLICE_ROWS)):
             if bucket == KEY and layer.removes_rows:

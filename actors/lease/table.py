@@ -81,10 +81,10 @@ class LeaseTable:
         self._leases: dict[LeaseID, Lease] = {}
         self._lease_of: dict[bytes, LeaseID] = {}
         self._changes = LeaseChanges()
-        # Leases and the keys that moved since `begin_unpublished`.
-        self._unpublished: dict[LeaseID, dict[bytes, None]] | None = None
-        # Published keys that may still be with the wrong lease, and those of removed leases.
-        self._unsettled: list[tuple[LeaseID, dict[bytes, None]]] = []
+        self._has_unpublished = False
+        # Keys that moved to or from a lease while unpublished; its `keys` may not show that yet.
+        self._moved: list[tuple[LeaseID, bytes]] = []
+        self._garbage: list[dict[bytes, None]] = []  # keys of removed leases, freed in slices
         self.attachments = 0  # changes whenever a key may have been attached
         self.id_sum = 0  # of all leases, by which members compare their tables
         self.granted_total = 0
@@ -98,7 +98,7 @@ class LeaseTable:
         self._leases.clear()
         self._lease_of.clear()
         self._changes = LeaseChanges()
-        self._unpublished, self._unsettled = None, []
+        self._has_unpublished, self._moved, self._garbage = False, [], []
         for row in rows:
             stored = leasepb.Lease.FromString(row)
             self._leases[stored.ID] = Lease(max(stored.TTL, self.min_ttl), stored.RemainingTTL)
@@ -146,8 +146,8 @@ class LeaseTable:
     def remove(self, lease_id: LeaseID) -> None:
         """Remove a lease whose keys have been deleted."""
         keys = self._leases.pop(lease_id).keys
-        if keys and self._unpublished is not None:  # too many to be freed in one step
-            self._unsettled.append((lease_id, keys))
+        if keys and self._has_unpublished:
+            self._garbage.append(keys)
         self._rows.delete(BUCKET, row_key(lease_id))
         self._changes.granted.pop(lease_id, None)
         self._changes.checkpointed.pop(lease_id, None)
@@ -195,8 +195,8 @@ class LeaseTable:
             self.detach(former, key)
         self.attachments += 1
         self._lease_of[key] = lease_id
-        if self._unpublished is not None:
-            self._unpublished.setdefault(lease_id, {})[key] = None
+        if self._has_unpublished:
+            self._moved.append((lease_id, key))
         elif lease.keys is None:
             lease.keys = {key: None}
         else:
@@ -207,8 +207,8 @@ class LeaseTable:
         if self._lease_of.get(key, NO_LEASE) != lease_id or lease_id == NO_LEASE:
             return
         del self._lease_of[key]
-        if self._unpublished is not None:
-            self._unpublished.setdefault(lease_id, {})[key] = None
+        if self._has_unpublished:
+            self._moved.append((lease_id, key))
             return
         keys = self._leases[lease_id].keys
         if keys is not None:
@@ -217,12 +217,11 @@ class LeaseTable:
     def begin_unpublished(self) -> None:
         """Keep attachments and detachments from readers until `publish`."""
         self.settle(ALL_KEYS)
-        self._unpublished = {}
+        self._has_unpublished = True
 
     def publish(self) -> None:
         """Show readers the keys that moved since `begin_unpublished`."""
-        self._unsettled += (self._unpublished or {}).items()
-        self._unpublished = None
+        self._has_unpublished = False
         self.attachments += 1
 
     def settle(self, limit: int) -> bool:
@@ -231,20 +230,22 @@ class LeaseTable:
         A large write moves too many keys for one step, so its caller does this in slices.  A reader
         that comes earlier does the rest at once.
         """
-        while self._unsettled and limit:
-            lease_id, moved = self._unsettled[-1]
-            some = [moved.popitem()[0] for _ in range(min(limit, len(moved)))]
-            limit -= len(some)
-            if not moved:
-                self._unsettled.pop()
+        for _ in range(min(limit, len(self._moved))):
+            lease_id, key = self._moved.pop()
+            limit -= 1
             if lease := self._leases.get(lease_id):
                 keys = lease.keys = lease.keys or {}
-                for key in some:
-                    if self._lease_of.get(key) == lease_id:
-                        keys[key] = None
-                    else:
-                        keys.pop(key, None)
-        return bool(self._unsettled)
+                if self.lease_of(key) == lease_id:
+                    keys[key] = None
+                else:
+                    keys.pop(key, None)
+        while self._garbage and limit:
+            keys = self._garbage[-1]
+            keys.popitem()
+            limit -= 1
+            if not keys:
+                self._garbage.pop()
+        return bool(self._moved or self._garbage)
 
     # -- Readers
 
@@ -268,7 +269,7 @@ class LeaseTable:
         lease = self._leases.get(lease_id)
         if lease is None:
             raise LeaseNotFound
-        if self._unsettled and self._unpublished is None:
+        if self._moved and not self._has_unpublished:
             self.settle(ALL_KEYS)
         return lease.keys or ()
 

@@ -41,6 +41,9 @@ _SUB_SHIFT = CRC_BITS + 1  # of the second number
 _NO_PAST = bytearray()  # never changed
 
 DROPPED_CHANGES = 20_000  # of a journal, freed in one step: 1 to 3 ms
+# Dictionaries of older revisions.  At a million keys each grows in 1 to 2 ms.  With a power of two,
+# the keys of one dictionary would share the bits of the hash that choose their slots.
+PARTS = 31
 
 
 class _Journal:
@@ -90,7 +93,10 @@ class KeyIndex:
 
     def __init__(self) -> None:
         self._newest: dict[bytes, Record] = {}
-        self._past: dict[bytes, bytearray] = {}  # packed older revisions, oldest first
+        # Packed older revisions, oldest first.  One deletion can add a million keys, and a
+        # dictionary grows in one step, so the keys are divided by their hashes.  `_newest` is not
+        # divided, because lists would need a tenth to a half more time.
+        self._pasts: list[dict[bytes, bytearray]] = [{} for _ in range(PARTS)]
         self._live = KeySet()
         self._dead = KeySet()
         self._compactable: deque[bytes] = deque()  # unlike a dict, it may grow between two slices
@@ -123,9 +129,10 @@ class KeyIndex:
             self._dead.remove([key])
             self._live.add(key)
             self._created.add(key, main)
-        past = self._past.get(key)
+        pasts = self._pasts[hash(key) % PARTS]
+        past = pasts.get(key)
         if past is None:
-            self._past[key] = bytearray(_pack(old_main, old_seal * 2 + (version == 0)))
+            pasts[key] = bytearray(_pack(old_main, old_seal * 2 + (version == 0)))
             if version:
                 self._compactable.append(key)
         else:
@@ -137,10 +144,11 @@ class KeyIndex:
         self._live.remove(keys)
         self._dead.update(keys)
         self._deleted.extend(keys, main)
-        newest, pasts = self._newest, self._past
+        newest, parts = self._newest, self._pasts
         for key, seal in zip(keys, seals, strict=True):
             old_main, old_seal, _, _ = newest[key]
             newest[key] = (main, seal, 0, 0)
+            pasts = parts[hash(key) % PARTS]
             past = pasts.get(key)
             if past is None:
                 pasts[key] = bytearray(_pack(old_main, old_seal * 2))
@@ -150,7 +158,7 @@ class KeyIndex:
 
     def restore(self, rows: Iterable[tuple[bytes, Record]], compacted: int) -> None:
         """Add rows in the order of their revisions, to a store with this compact revision."""
-        newest, past, sizes = self._newest, self._past, self.sizes
+        newest, parts, sizes = self._newest, self._pasts, self.sizes
         main, size = self.last, sizes.get(self.last)
         for key, record in rows:
             if record[0] != main:
@@ -169,9 +177,10 @@ class KeyIndex:
                 newest[key] = record
                 was_alive = old[3] != 0
                 entry = _pack(old[0], old[1] * 2 + (old[3] == 0))
-                older = past.get(key)
+                pasts = parts[hash(key) % PARTS]
+                older = pasts.get(key)
                 if older is None:
-                    past[key] = bytearray(entry)
+                    pasts[key] = bytearray(entry)
                     if was_alive:
                         self._compactable.append(key)
                 else:
@@ -229,7 +238,7 @@ class KeyIndex:
             return None
         if newest[0] <= revision:
             return (newest[0], newest[1], False) if newest[3] else None
-        past = self._past.get(key)
+        past = self._pasts[hash(key) % PARTS].get(key)
         if past is None:
             return None
         main, seal = _unpack_from(past, -_PAST_BYTES)  # most reads need the previous version
@@ -247,7 +256,7 @@ class KeyIndex:
             return False
         if newest[0] == main and newest[1] == seal and is_deletion == (not newest[3]):
             return True
-        past = self._past.get(key)
+        past = self._pasts[hash(key) % PARTS].get(key)
         if past is None:
             return False
         wanted = main, seal * 2 + is_deletion
@@ -286,7 +295,7 @@ class KeyIndex:
         if newest is None or newest[0] < first:
             return []
         found = []
-        past = self._past.get(key)
+        past = self._pasts[hash(key) % PARTS].get(key)
         if past is not None:
             start, stop = _until(past, first - 1), _until(past, last)
             found = [_unpack(past, at) for at in range(start, min(stop, start + limit))]
@@ -353,13 +362,14 @@ class KeyIndex:
         self, revision: int, keys: int, max_rows: int, repeated: list[bytes]
     ) -> tuple[int, list[bytes]]:
         """Compact the next keys.  Returns how many of them are finished, and the row keys."""
-        newest, pasts, queue = self._newest, self._past, self._compactable
+        newest, parts, queue = self._newest, self._pasts, self._compactable
         gone, max_bytes = bytearray(), max_rows * _PAST_BYTES
         deleted: list[bytes] = []
         examined = 0
         while examined < keys and (room := max_bytes - len(gone)) > 0:
             key = queue.popleft()
             main, seal, _, version = newest[key]
+            pasts = parts[hash(key) % PARTS]
             past = pasts.get(key, _NO_PAST)
             size, is_repeated = len(past), False
             if main >= revision:
@@ -390,7 +400,8 @@ class KeyIndex:
     def compact_repeated(self, key: bytes, revision: int) -> list[bytes]:
         """Drop all but the last change of `key` at `revision`, and return their row keys."""
         main, _, _, version = self._newest[key]
-        past = self._past[key]
+        pasts = self._pasts[hash(key) % PARTS]
+        past = pasts[key]
         size = (_until(past, revision) - (main > revision)) * _PAST_BYTES
         _, seal, _ = _unpack(past, 0)
         self.sizes.set(revision, min(sub_of(seal), self.sizes.get(revision)))
@@ -399,7 +410,7 @@ class KeyIndex:
         if past or not version:
             self._compactable.append(key)
         if not past:
-            del self._past[key]
+            del pasts[key]
         return rows
 
 

@@ -3,7 +3,8 @@
 The rule for every part of a member: no step of the event loop takes longer than 20 ms at 1,000,000
 keys.  A step whose length grows with the request, or with the contents of the store, is cut into
 slices; a single call that blocks goes to an executor.  The tests count the keys, rows and bytes of
-a step.  As a measure, 1 ms is 500 to 5000 rows, or some megabytes copied.
+a step.  As a measure, 1 ms is 500 to 5000 rows, or some megabytes copied.  The one exception is
+the growth of the dictionaries of all keys and leases, which Python cannot slice.
 
 Incremental work is a generator.  It yields after each slice and returns its result.
 """

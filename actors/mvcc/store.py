@@ -425,15 +425,17 @@ class Store:
             return
         main, first = self.revision + 1, self.changes
         self.changes = first + len(keys)
-        feed, leases, seals = self.change_feed, self.leases, []
+        feed, leases = self.change_feed, self.leases
+        revisions, keyvalues, seals = [], [], []
         for sub, key in enumerate(keys, first):
-            keyvalue = encode_tombstone(key)
+            keyvalues.append(keyvalue := encode_tombstone(key))
+            revisions.append(tombstone_key(main, sub))
             seals.append(seal_of(sub, keyvalue))
-            self.backend.put_row(tombstone_key(main, sub), keyvalue)
             if feed.is_active:
                 feed.add(Event(main, sub, key, keyvalue, True))
             if lease := leases.lease_of(key):
                 leases.detach(lease, key)
+        self.backend.put_rows(revisions, keyvalues)
         self.index.delete(keys, main, seals)
 
     def end_revision(self) -> None:

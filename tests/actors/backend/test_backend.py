@@ -5,6 +5,7 @@ import resource
 from collections.abc import Iterator
 from contextlib import closing
 from pathlib import Path
+from random import Random
 
 import pytest
 from hypothesis import given, settings
@@ -13,6 +14,7 @@ from hypothesis import strategies as st
 from trioetcd.actors.backend import lmdb_engine
 from trioetcd.actors.backend.backend import Backend
 from trioetcd.actors.backend.buckets import CONSISTENT_INDEX, KEY, META
+from trioetcd.actors.backend.committer import _write_slices
 from trioetcd.actors.backend.engine import Engine, MapFull, MemoryEngine
 from trioetcd.actors.backend.lmdb_engine import LMDBEngine
 from trioetcd.actors.snapshot.transfer import store_rows
@@ -33,7 +35,7 @@ def commit(backend: Backend) -> None:
     if layer is None:
         engine.abort()
         return
-    for bucket, changes in layer.buckets.items():
+    for bucket, changes in layer.changes():
         engine.write(bucket, changes.items())
     engine.commit()
     engine.renew()
@@ -80,6 +82,45 @@ def test_many_rows_are_read_wherever_each_of_them_is(engine: Engine):
     engine.abort()
 
 
+@pytest.mark.parametrize("seed", range(5))
+def test_a_layer_of_several_parts_reads_and_commits_like_one_dictionary(engine, monkeypatch, seed):
+    monkeypatch.setattr("trioetcd.actors.backend.backend.PART_ROWS", 3)
+    backend, rng, model = Backend(engine), Random(seed), {}
+    revisions, layer, most_parts = [], None, 0
+    for _ in range(200):
+        choice = rng.random()
+        if choice < 0.6:
+            new = [b"%04d" % (len(revisions) + number) for number in range(rng.randint(1, 4))]
+            backend.put_rows(new, new)
+            revisions += new
+            model.update(zip(new, new, strict=True))
+        elif choice < 0.85:
+            removed = sorted(rng.sample(sorted(model), min(2, len(model))))
+            backend.remove_rows(removed)
+            model = {key: value for key, value in model.items() if key not in removed}
+        elif layer is None:
+            layer = backend.begin_commit()
+        else:
+            most_parts = max(most_parts, len(layer.parts[KEY]))
+            engine.begin()
+            list(_write_slices(layer, engine))
+            engine.commit()
+            engine.renew()
+            backend.finish_commit()
+            while layer.shrink(2):
+                pass
+            layer = None
+        expected = [model.get(revision) for revision in revisions]
+        assert [backend.row(revision) for revision in revisions] == expected
+        assert [backend.get(KEY, revision) for revision in revisions] == expected
+        assert backend.rows_up_to(revisions, 1 << 20) == expected
+        assert backend.scan(KEY) == sorted(model.items())
+        later = sorted(row for row in model.items() if row[0] >= b"0005")
+        assert backend.scan(KEY, b"0005", None, 7) == later[:7]
+    assert most_parts > 3
+    engine.check()
+
+
 def test_the_index_is_committed_with_the_rows_it_belongs_to(engine: Engine):
     backend = Backend(engine)
     backend.put_row(b"r1", b"v")
@@ -87,11 +128,11 @@ def test_the_index_is_committed_with_the_rows_it_belongs_to(engine: Engine):
     engine.begin()
     layer = backend.begin_commit()
     assert layer is not None
-    assert layer.buckets[META][CONSISTENT_INDEX] == (7).to_bytes(8, "big")
-    assert layer.buckets[KEY] == {b"r1": b"v"}
+    assert layer.parts[META][0][CONSISTENT_INDEX] == (7).to_bytes(8, "big")
+    assert layer.parts[KEY] == [{b"r1": b"v"}]
     backend.applied_index = 8  # applied while the commit runs: not part of it
     assert backend.durable_index == 0
-    for bucket, changes in layer.buckets.items():
+    for bucket, changes in layer.changes():
         engine.write(bucket, changes.items())
     engine.commit()
     engine.renew()
@@ -135,7 +176,7 @@ def test_scans_agree_with_one_dictionary(steps: list[tuple[object, ...]]):
                 taken = backend.begin_commit()
             case ("commit",) if taken is not None:
                 backend.engine.begin()
-                for bucket, changes in taken.buckets.items():
+                for bucket, changes in taken.changes():
                     backend.engine.write(bucket, changes.items())
                 backend.engine.commit()
                 backend.finish_commit()

@@ -42,7 +42,7 @@ def commit(store: Store) -> None:
     engine.begin()
     layer = store.backend.begin_commit()
     if layer is not None:
-        for bucket, changes in layer.buckets.items():
+        for bucket, changes in layer.changes():
             engine.write(bucket, changes.items())
         engine.commit()
         store.backend.finish_commit()

@@ -140,7 +140,7 @@ def test_rows_are_removed_in_order_and_only_so_many_wait(monkeypatch):
     monkeypatch.setattr(store.backend, "remove_rows", removed.extend)
     compaction = Compaction(store, 10)
     while compaction.step():
-        assert len(keys) - len(store.index._past) - len(removed) <= 100
+        assert len(keys) - sum(map(len, store.index._pasts)) - len(removed) <= 100
     assert sorted(removed) == [row_key(main, 0) for main in range(2, 302)]
     assert all(removed[at : at + 100] == sorted(removed[at : at + 100]) for at in (0, 100, 200))
 

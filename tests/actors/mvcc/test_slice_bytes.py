@@ -66,7 +66,7 @@ def filled_with(values: list[bytes]) -> tuple[Store, CountingEngine]:
             layer = backend.begin_commit()
             assert layer is not None
             engine.begin()
-            for bucket, changes in layer.buckets.items():
+            for bucket, changes in layer.changes():
                 engine.write(bucket, changes.items())
             engine.commit()
             engine.renew()

@@ -1,21 +1,23 @@
 """Incremental work has the result of a single step, and readers never see half of it."""
 
+import gc
 import random
 from collections.abc import Callable
 from functools import partial
+from types import FunctionType, ModuleType
 from typing import Any
 
 import pytest
 
-from tests.actors.mvcc.stores import hash_of
+from tests.actors.mvcc.stores import commit, hash_of
 from tests.actors.mvcc.transactions import apply_txn, txn_cursor
 from trioetcd.actors.backend.backend import Backend
 from trioetcd.actors.backend.engine import MemoryEngine
 from trioetcd.actors.lease.table import LeaseTable
 from trioetcd.actors.mvcc.change_feed import Event
 from trioetcd.actors.mvcc.ranges import SLICE_KEYS, RangeCursor
-from trioetcd.actors.mvcc.step_limits import NeedsIncrementalRun
-from trioetcd.actors.mvcc.store import Answer, Store
+from trioetcd.actors.mvcc.step_limits import NeedsIncrementalRun, run_to_end
+from trioetcd.actors.mvcc.store import DELETED_KEYS, Answer, Store
 from trioetcd.wire.errors import EtcdError
 from trioetcd.wire.pb import etcdserverpb as pb
 
@@ -187,3 +189,33 @@ def test_short_ranges_of_a_transaction_are_not_all_read_in_one_step(kind: str):
         pauses = []
         outcome(partial(apply_txn, store), request, lambda: pauses.append(None))
     assert len(pauses) >= 10
+
+
+def dictionaries_in(root: object) -> list[dict]:
+    """Return the dictionaries that an object holds, except through modules and classes."""
+    found, waiting = {}, [root]
+    while waiting:
+        one = waiting.pop()
+        if id(one) not in found and not isinstance(one, type | ModuleType | FunctionType):
+            found[id(one)] = one
+            waiting += gc.get_referents(one)
+    return [one for one in found.values() if isinstance(one, dict)]
+
+
+@pytest.mark.parametrize("has_lease_for_each_key", [False, True])
+def test_no_dictionary_grows_with_the_size_of_a_deletion(monkeypatch, has_lease_for_each_key: bool):
+    """Python rebuilds a growing dictionary in one step."""
+    monkeypatch.setattr("trioetcd.actors.backend.backend.PART_ROWS", DELETED_KEYS)
+    store, count = new_store(), 10 * DELETED_KEYS
+    for number in range(count):
+        lease = 100 + number if has_lease_for_each_key else LEASES[0]
+        if has_lease_for_each_key:
+            store.leases.grant(lease, 60)
+        store.apply_plain_put(b"k%d" % number, b"", lease)
+    commit(store)
+    before = [(one, len(one)) for one in dictionaries_in(store)]
+    sizes = {id(one): size for one, size in before}
+    store.begin_unpublished()
+    run_to_end(store.delete_range_incrementally(pb.DeleteRangeRequest(key=b"k", range_end=b"l")))
+    assert len(store.index) == 0
+    assert max(len(one) - sizes.get(id(one), 0) for one in dictionaries_in(store)) <= DELETED_KEYS

@@ -81,7 +81,10 @@ class OfflineState:
         """Write all changes to the database."""
         layer = self.rows.begin_commit()
         if layer is not None:
-            changes = {bucket: list(rows.items()) for bucket, rows in layer.buckets.items()}
+            changes = {
+                bucket: [row for part in parts for row in part.items()]
+                for bucket, parts in layer.parts.items()
+            }
             # `Engine.write` takes a value of None as a deletion.
             store_rows(self.rows.engine, cast("dict[str, list[Row]]", changes), append_only=False)
             self.rows.finish_commit()
