@@ -5,7 +5,7 @@ from contextlib import asynccontextmanager, suppress
 import pytest
 
 from tests.client.recipes.queue.conftest import both_kinds, crash, drain, fail, finish, go_key
-from trioetcd import DoNotRetry, NodeSettings, open_node
+from trioetcd import DoNotRetry, NodeSettings, op, open_node
 from trioetcd.client import NotAcquired
 from trioetcd.errors import RequestTooLarge
 
@@ -47,7 +47,7 @@ async def refuse(queue, why: str = "no") -> None:
 
 
 @both_kinds
-@pytest.mark.parametrize("way", ["put", "id", "delay", "put_many", "prepare_put"])
+@pytest.mark.parametrize("way", ["put", "id", "delay", "put_many", "prepare_put", "prepare_id"])
 @pytest.mark.parametrize("name", ["q", "long" * 50])
 @pytest.mark.parametrize("serial", [False, True])
 async def test_the_largest_item_becomes_a_dead_letter_and_can_be_requeued(
@@ -60,6 +60,8 @@ async def test_the_largest_item_becomes_a_dead_letter_and_can_be_requeued(
         async def add(value):
             if way == "prepare_put":
                 await client.txn(then=[await queue.prepare_put(value)])
+            elif way == "prepare_id":
+                await client.txn(then=[await queue.prepare_put(value, id=1)])
             elif way == "put_many":
                 await queue.put_many([value])
             else:
@@ -106,6 +108,28 @@ async def test_the_default_limit_leaves_the_documented_headroom(client):
     await queue.put(bytes(DEFAULT_LIMIT - HEADROOM), id="largest")
     await refuse(queue)
     assert (await queue.length(), await queue.dead_count()) == (0, 1)
+
+
+@pytest.mark.parametrize(
+    ("options", "operations"), [({}, 127), ({"id": 1}, 126), ({"id": 1, "remember": 60}, 125)]
+)
+async def test_the_size_of_an_item_does_not_limit_the_operations_of_its_transaction(
+    client, options, operations
+):
+    add = await client.queue("jobs").prepare_put(bytes(5000), **options)
+    others = [op.put(f"orders/{number}", "") for number in range(operations - 1)]
+    assert (await client.txn(then=[add, *others])).results[0]
+
+
+async def test_only_its_own_id_keeps_a_large_item_out(client):
+    queue, value = client.namespace("app/").queue("jobs"), bytes(5000)
+    for number in range(20):
+        assert await queue.put(value, id=number, remember=60)
+    assert not await queue.put(value, id=0)
+    assert len(await drain(queue)) == 20
+    assert not await queue.put(value, id=0)
+    assert await queue.put(value, id=20)
+    assert not await queue.put(value, id=20)
 
 
 async def test_put_many_stops_at_the_item_that_is_too_large(autojump_clock):

@@ -40,7 +40,7 @@ from trioetcd.client.recipes.queue.protocol.refusals import (
     keep_reserve,
 )
 from trioetcd.client.recipes.queue.protocol.selection import BATCH_BYTES
-from trioetcd.client.txn import Condition, Operation, delete, get, get_prefix, key, put, txn
+from trioetcd.client.txn import Condition, Key, Operation, delete, get, get_prefix, key, put, txn
 from trioetcd.client.value_stream import Progress
 from trioetcd.client.values import Data, KeyValue, Value, prefix_end, value_bytes
 from trioetcd.wire.errors import EtcdError
@@ -156,11 +156,14 @@ class Producer:
             if item.delay:
                 item_key = keys.retry_key(item_key, item.priority, 0, now + item.delay)
             then.append(put(item_key, item.value))
+            long_key = b""
             if item is largest and not item.letter:  # a requeued item has fitted into its letter
-                when += padding(keys, self._client._endpoints.prefix, item_key, item.value)
+                long_key = padding(keys, self._client._endpoints.prefix, item_key, item.value)
             if item.digest:
-                when += await self._is_unused(item.digest)
+                when += await self._is_unused(item.digest, len(long_key))
                 then.append(put(keys.ids + item.digest, item_key.removeprefix(keys.items)))
+            elif long_key:
+                when.append(key(long_key).is_absent)
             if item.remember:  # a key of its own, because workers delete the other
                 then.append(put(keys.used_ids + item.digest, b"", ttl=item.remember))
             if item.letter:
@@ -168,13 +171,19 @@ class Producer:
                 then.append(delete(item.letter.key))
         return when, then
 
-    async def _is_unused(self, digest: bytes) -> list[Condition]:
-        """The conditions that an id is free.  Its key must be absent, or have outlived its item."""
+    async def _is_unused(self, digest: bytes, padding_bytes: int) -> list[Condition]:
+        """The conditions that an id is free.  Its key must be absent, or have outlived its item.
+
+        A third condition for the padding would cost the caller's transaction one operation.  So the
+        padding is the end of a range, which has no other id, since all digests are equally long.
+        """
         found = await look_up(self._client, self._keys, digest)
         stale_revision = 0 if found.item else found.revision
+        used = self._keys.used_ids + digest
+        range_end = used.ljust(padding_bytes, b"~") if padding_bytes else b""
         return [
             key(self._keys.ids + digest).mod_revision < stale_revision + 1,
-            key(self._keys.used_ids + digest).is_absent,
+            Key(used, range_end).is_absent,
         ]
 
     async def _next_number(self, priority: int) -> int:

@@ -1,8 +1,8 @@
 """Has the server refuse an item that is too large to become a dead letter.
 
 The request that writes a dead letter is larger than the put of its item, and no call reports the
-server's request limit.  So the put carries *padding* of that difference: a condition that always
-holds, about a very long key.  The padding is not stored in any key.
+server's request limit.  So the put carries *padding* of that difference: a very long key in one of
+its conditions.  The padding is not stored.
 
 Pure.
 """
@@ -14,21 +14,21 @@ from trioetcd.client.recipes.queue.protocol.outcomes import Reserve
 from trioetcd.client.recipes.queue.protocol.refusals import keep_reserve
 from trioetcd.client.recipes.queue.protocol.settlement import Form, Place, Placement, Settlement
 from trioetcd.client.recipes.queue.protocol.view import Failure
-from trioetcd.client.txn import Condition, decision_of, key
+from trioetcd.client.txn import decision_of
 from trioetcd.client.values import KeyValue
 
 SMALL_ITEM_BYTES = 1024  # up to which a value needs no padding, because it fits any usable limit
 _LARGE = int(MAX_FIELD)  # stands for each revision, time and count that is not known yet
 
 
-def padding(keys: QueueKeys, namespace: bytes, item_key: bytes, value: bytes) -> list[Condition]:
-    """The conditions to add to the put of this item."""
+def padding(keys: QueueKeys, namespace: bytes, item_key: bytes, value: bytes) -> bytes:
+    """The unused key with which to pad the put of this item, or b"" if it needs no padding."""
     if len(value) <= SMALL_ITEM_BYTES:
-        return []
+        return b""
     # Each key has the queue's name once, so these keys are as long as those that a client sends.
     full_keys = QueueKeys(namespace + keys.name, has_priorities=keys.has_priorities)
     extra_bytes = _letter_request_bytes(full_keys, namespace + item_key)
-    return [key(keys.items + b"~" * extra_bytes).is_absent]
+    return keys.items + b"~" * extra_bytes
 
 
 def _letter_request_bytes(keys: QueueKeys, item_key: bytes) -> int:
