@@ -172,12 +172,13 @@ class CheckpointAnswered(Notice):
 class Lessor:
     """Handle of the lessor, for other tasks.  It outlives restarts of the actor."""
 
-    def __init__(self, *, inline_steps: bool = False) -> None:
+    def __init__(self, *, inline_steps: bool = False, may_have_successor: bool = True) -> None:
+        """`may_have_successor`: another member, or this one after a restart, may lead later."""
         self.inbox = Inbox(
             "lessor", calls=INBOX_CALLS, packets=INBOX_CALLS, inline_steps=inline_steps
         )
         self.term: int | None = None  # the last known term, for a restarted actor
-        self.soft_checkpoints = SoftCheckpoints()
+        self.soft_checkpoints = SoftCheckpoints(is_needed=may_have_successor)
         self.expired_total = 0
         self.renewed_total = 0
 

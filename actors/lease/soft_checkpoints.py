@@ -92,7 +92,9 @@ class SoftCheckpoints:
     last two in the applied log.  A `_leadership` has a promise for each lease of `_long`.
     """
 
-    def __init__(self) -> None:
+    def __init__(self, *, is_needed: bool = True) -> None:
+        """Unless `is_needed`, no lease counts as long, so the member acts like an older release."""
+        self._is_needed = is_needed
         self._long: dict[LeaseID, _LongLease] = {}
         self._record = Record()
         self._index = self._term = 0  # of the last applied entry
@@ -134,7 +136,7 @@ class SoftCheckpoints:
             if lease_id in self._long:
                 self._forget(lease_id)
         for lease_id, ttl in changes.granted.items():
-            if ttl >= LONG_TTL:
+            if ttl >= LONG_TTL and self._is_needed:
                 self._long[lease_id] = _LongLease(ttl, index)
                 if self._leadership is not None:
                     self._leadership.grant(lease_id, ttl, now)

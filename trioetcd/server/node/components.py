@@ -212,7 +212,8 @@ class Components:
         self.snapshotter = Snapshotter(
             storage.snapshot.index, retention, storage.log_writer.segments
         )
-        self.lessor = Lessor(inline_steps=inline)
+        may_have_successor = settings._has_peers or not self.seams.is_disk_temporary
+        self.lessor = Lessor(inline_steps=inline, may_have_successor=may_have_successor)
         self.ended_leases = EndedLeases()
         self.hub = WatchHub(inline_steps=inline)
         self.monitor = Monitor()

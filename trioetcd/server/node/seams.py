@@ -61,6 +61,7 @@ class Seams:
     file_executor: Executor | None = None  # for syncs that must not delay the log; None: the wal's
     audit_disk: Disk | None = None  # a real one also if the data are in memory; None: `disk`
     cpu_seconds: Callable[[], float] = trio.current_time  # that the calling thread has used
+    is_disk_temporary: bool = False  # it is lost when the member stops, so there is no restart
 
     def audit_file(self, path: Path) -> AuditFile:
         return AuditFile(self.audit_disk or self.disk, str(path), self.unix_seconds)
@@ -107,6 +108,7 @@ async def real_seams(
             await _executor("files", settings, stack),
             given.disk or RealDisk(fsync=settings.fsync),
             time.thread_time,
+            is_disk_temporary=given.disk is None and settings.data_dir is None,
         )
 
 
