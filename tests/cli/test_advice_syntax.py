@@ -15,11 +15,15 @@ SETTINGS = "|".join(one.name for one in fields(NodeSettings))
 COMPOUND = "|".join(one.name for one in fields(NodeSettings) if "_" in one.name)
 PYTHON = re.compile(
     rf"`({SETTINGS})`|\b({COMPOUND})\b|\w=(True|False|None)|open_(client|node)|Settings\(|"
-    r"trioetcd\.[a-z]+\.\w|client\.[a-z]+\."
+    r"trioetcd\.(?!service\.)[a-z]+\.\w|client\.[a-z]+\."
 )
 # Checks of the arguments of Python's functions; flags are checked before they get there.
 FOR_PROGRAMS = ("embedded_checks.py", "embedded_node.py", "node_settings.py")
-EXCEPTIONS = ("a node runs in Trio", "backup_retention must be a number of seconds")
+EXCEPTIONS = (
+    "a node runs in Trio",
+    "backup_retention must be a number of seconds",
+    "=true, or with `private_peer_network=True` if they are embedded",  # about the other members
+)
 
 
 @pytest.mark.slow

@@ -31,7 +31,7 @@ from tests.polling import assert_in_time, until
 from trioetcd import Client, open_client
 from trioetcd.cli.ctl.command import all_commands
 from trioetcd.cli.ctl.replay import COUNTS_PER_CALL
-from trioetcd.cli.ctl.watchdog import LOOK_SECONDS
+from trioetcd.cli.ctl.watchdog import BALANCER_TRIES, LOOK_SECONDS
 from trioetcd.cli.tools.export.export_format import FileHeader, Item, tail
 from trioetcd.cli.tools.ui.server import CHANGES, READS, STREAMS
 from trioetcd.cli.util.command import CATALOG as UTIL
@@ -44,7 +44,9 @@ PEER_URL = "http://localhost:2380"  # the default of a restore; it is only adver
 PATIENT = ("--election-timeout=10000",)
 FIRST_OUTPUT_SECONDS = 120.0  # of a command that does not end
 WAITING_PER_SECOND = Cost(500, 4)  # for the probes of a command that waits for long work
-LOOK = Cost(150_000, 8)  # of the watchdog at a member's metrics, during long work
+# The watchdog's look at a member's metrics during long work.  It cannot recognize the member that
+# has a watch, so it then asks as often as it would behind a load balancer.
+LOOK = Cost(150_000 * BALANCER_TRIES, 6 + 2 * BALANCER_TRIES)
 # Old releases of etcd are searched for the last change, with one count for each revision.
 SEARCH = Cost(16 * REVISIONS, REVISIONS // COUNTS_PER_CALL + 1)
 type Outcome = tuple[bool, str]  # whether it has succeeded, and its output
