@@ -83,7 +83,9 @@ class LeaseTable:
         self._changes = LeaseChanges()
         self._has_unpublished = False
         # Keys that moved to or from a lease while unpublished; its `keys` may not show that yet.
-        self._moved: list[tuple[LeaseID, bytes]] = []
+        # A million pairs would cause a full garbage collection, so the leases have their own list.
+        self._moved: list[bytes] = []
+        self._moved_leases: list[LeaseID] = []
         self._garbage: list[dict[bytes, None]] = []  # keys of removed leases, freed in slices
         self.attachments = 0  # changes whenever a key may have been attached
         self.id_sum = 0  # of all leases, by which members compare their tables
@@ -98,7 +100,8 @@ class LeaseTable:
         self._leases.clear()
         self._lease_of.clear()
         self._changes = LeaseChanges()
-        self._has_unpublished, self._moved, self._garbage = False, [], []
+        self._has_unpublished = False
+        self._moved, self._moved_leases, self._garbage = [], [], []
         for row in rows:
             stored = leasepb.Lease.FromString(row)
             self._leases[stored.ID] = Lease(max(stored.TTL, self.min_ttl), stored.RemainingTTL)
@@ -196,7 +199,8 @@ class LeaseTable:
         self.attachments += 1
         self._lease_of[key] = lease_id
         if self._has_unpublished:
-            self._moved.append((lease_id, key))
+            self._moved.append(key)
+            self._moved_leases.append(lease_id)
         elif lease.keys is None:
             lease.keys = {key: None}
         else:
@@ -208,7 +212,8 @@ class LeaseTable:
             return
         del self._lease_of[key]
         if self._has_unpublished:
-            self._moved.append((lease_id, key))
+            self._moved.append(key)
+            self._moved_leases.append(lease_id)
             return
         keys = self._leases[lease_id].keys
         if keys is not None:
@@ -231,7 +236,7 @@ class LeaseTable:
         that comes earlier does the rest at once.
         """
         for _ in range(min(limit, len(self._moved))):
-            lease_id, key = self._moved.pop()
+            key, lease_id = self._moved.pop(), self._moved_leases.pop()
             limit -= 1
             if lease := self._leases.get(lease_id):
                 keys = lease.keys = lease.keys or {}

@@ -1,5 +1,6 @@
 """The lease table: leases, attached keys, and stored rows."""
 
+import gc
 import random
 
 import pytest
@@ -13,6 +14,7 @@ from trioetcd.actors.lease.table import (
     min_ttl,
     row_key,
 )
+from trioetcd.server.memory import without_collections
 from trioetcd.wire.errors import LeaseExists, LeaseNotFound, LeaseTTLTooLarge
 from trioetcd.wire.pb import leasepb
 
@@ -270,3 +272,17 @@ def test_published_keys_are_right_however_many_have_been_settled(table, slices: 
     table.grant(9, 10)
     table.attach(7, keys[0])
     assert [table.keys_of(lease) for lease in (7, 8, 9)] == [[keys[0], *keys[4:]], keys[1:4], []]
+
+
+def test_unpublished_moves_create_no_objects_for_the_garbage_collector(table):
+    """A million of them would cause a full collection during a large revocation."""
+    keys = [b"%d" % number for number in range(20_000)]
+    table.grant(7, 10)
+    for key in keys:
+        table.attach(7, key)
+    table.begin_unpublished()
+    with without_collections():
+        before = gc.get_count()[0]
+        for key in keys:
+            table.detach(7, key)
+        assert gc.get_count()[0] - before < len(keys) / 10
