@@ -91,8 +91,9 @@ def blocking_main():
 
     def live(held=None):
         say("ready")
-        while not told["end"].wait(POLL_SECONDS):
-            pass
+        # A signal's exception can break the lock inside `Event.wait`, which then raises its own.
+        while not told["end"].is_set():
+            time.sleep(POLL_SECONDS)
         end(held)
         if ENDING == "fork":
             told["exit"].wait()
