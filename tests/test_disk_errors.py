@@ -399,7 +399,9 @@ OPERATIONS = {
     ),
     "backup: own histories": Operation(
         with_file(own_histories.FILE_NAME),
-        lambda root: own_histories.write_own_histories(DISK, str(root), {History(1, "0" * 8, "")}),
+        lambda root: own_histories.write_own_histories(
+            DISK, str(root), own_histories.OwnHistories(frozenset([History(1, "0" * 8, "")]))
+        ),
         contents_of(own_histories.FILE_NAME),
         "dRf",
     ),

@@ -24,7 +24,11 @@ from trioetcd.actors.backup.destination import (
     try_file,
 )
 from trioetcd.actors.backup.layout import WRITE_CHECK, History
-from trioetcd.actors.backup.own_histories import read_own_histories, write_own_histories
+from trioetcd.actors.backup.own_histories import (
+    OwnHistories,
+    read_own_histories,
+    write_own_histories,
+)
 from trioetcd.actors.backup.records import Frame, pack
 from trioetcd.actors.backup.status import BackupStatus
 from trioetcd.actors.backup.unshipped import (
@@ -88,7 +92,7 @@ class ArchiveAccess:
         self._write_checked: tuple[int, list[History]] = 0, []
         self._write_checked_at = -math.inf
         notes = read_own_histories(source.disk, source.wal_directory)
-        self.own_histories, since, self.ancestor = notes
+        self.own_histories, self._former_histories, since, self.ancestor = notes
         self._failing_since = since  # Unix seconds, as in the file
         failing = 0.0 if since is None else max(source.unix_seconds() - since, 0.0)
         # When this member last saw the archive current or, as a follower, could list it.
@@ -251,10 +255,11 @@ class ArchiveAccess:
             await self._write_notes()
 
     async def _write_notes(self) -> None:
-        source, notes = self.source, (self.own_histories, self._failing_since, self.ancestor)
+        source, former = self.source, self._former_histories
+        notes = OwnHistories(self.own_histories, former, self._failing_since, self.ancestor)
         try:
             await source.disk_executor.run(
-                write_own_histories, source.disk, source.wal_directory, *notes
+                write_own_histories, source.disk, source.wal_directory, notes
             )
         except OSError as error:
             self.log.warning(

@@ -4,22 +4,25 @@ After a long outage the log does not reach back to the end of the archive.  The 
 which history to continue, since a second cluster may have the same ones; this file can.  While
 the backup fails, the file also says since when, so that a restart does not reset the lag.
 `backup restore` begins the file with the ancestor of the new cluster, for its first history.
+A forced member marks its histories as former ones: they hold its past, but must not be continued.
 """
 
 import re
 from typing import NamedTuple
 
-from trioetcd.actors.backup.layout import RESTORED_FROM, History, parse_history, restored_from
+from trioetcd.actors.backup.chain import histories_in
+from trioetcd.actors.backup.layout import RESTORED_FROM, History, restored_from
 from trioetcd.actors.wal.disk import Disk, read_file, write_file
 
 FILE_NAME = "backup-histories"  # one name a line; other lines are ignored
-_FAILING = "failing-since-"
+_FAILING, _FORMER = "failing-since-", "former-"
 
 
 class OwnHistories(NamedTuple):
-    histories: set[History]
-    failing_since: int | None  # Unix seconds
-    ancestor: int | None  # see `Chain.ancestor`
+    histories: frozenset[History] = frozenset()
+    former: frozenset[History] = frozenset()
+    failing_since: int | None = None  # Unix seconds
+    ancestor: int | None = None  # see `Chain.ancestor`
 
 
 def read_own_histories(disk: Disk, directory: str) -> OwnHistories:
@@ -28,22 +31,22 @@ def read_own_histories(disk: Disk, directory: str) -> OwnHistories:
         text = read_file(disk, f"{directory}/{FILE_NAME}").decode(errors="replace")
     except OSError:
         text = ""
-    since = re.search(f"{_FAILING}([0-9]{{1,11}})", text)
-    histories = set(filter(None, map(parse_history, text.split())))
-    return OwnHistories(histories, int(since[1]) if since else None, restored_from(text.split()))
+    since, names = re.search(f"{_FAILING}([0-9]{{1,11}})", text), text.split()
+    return OwnHistories(
+        histories=frozenset(histories_in(names)),
+        former=frozenset(histories_in(re.findall(rf"{_FORMER}(\S+)", text))),
+        failing_since=int(since[1]) if since else None,
+        ancestor=restored_from(names),
+    )
 
 
-def write_own_histories(
-    disk: Disk,
-    directory: str,
-    histories: set[History],
-    failing_since: int | None = None,
-    ancestor: int | None = None,
-) -> None:
+def write_own_histories(disk: Disk, directory: str, notes: OwnHistories) -> None:
     """Blocks.  Raises OSError."""
-    path, names = f"{directory}/{FILE_NAME}", [history.name for history in sorted(histories)]
-    if failing_since is not None:
-        names.append(f"{_FAILING}{failing_since}")
-    if ancestor is not None:
-        names.append(f"{RESTORED_FROM}{ancestor:x}")
+    names = [history.name for history in sorted(notes.histories)]
+    names += [_FORMER + history.name for history in sorted(notes.former)]
+    if notes.failing_since is not None:
+        names.append(f"{_FAILING}{notes.failing_since}")
+    if notes.ancestor is not None:
+        names.append(f"{RESTORED_FROM}{notes.ancestor:x}")
+    path = f"{directory}/{FILE_NAME}"
     write_file(disk, path, f"{path}.tmp", [f"{name}\n".encode() for name in names])

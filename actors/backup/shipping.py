@@ -282,7 +282,7 @@ class ArchiveWriter:
         earlier = (
             chain.ancestor
             for chain in others
-            # A forced member has forgotten its own histories, but has jumped beyond them.
+            # A forced member has given up its own histories, but has jumped beyond them.
             if chain.history in access.own_histories
             or chain.head.revision < self._unshipped.latest.revision
         )

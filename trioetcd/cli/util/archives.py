@@ -22,7 +22,7 @@ from trioetcd.cli.util.messages.archive import (
     shown_position,
     summary,
 )
-from trioetcd.server.offline.archive.histories import select_history
+from trioetcd.server.offline.archive.histories import predecessors, select_history
 from trioetcd.server.offline.archive.points import check_clock
 from trioetcd.server.offline.archive.request import Point, RunningCluster, Time, WantedHistory
 from trioetcd.server.offline.archive.restored import ArchivedKeys, Restored, restored_at
@@ -81,12 +81,13 @@ def keys_at(request: PointRequest, key: bytes, range_end: bytes, note: Note) -> 
 def archived_versions(
     url: str, key_file: str, history: str | RunningCluster, key: bytes, note: Note
 ) -> list[ArchivedVersion]:
-    """A key's versions in a named history, or in a cluster's latest one, the oldest first."""
+    """A key's versions in a named history, or in a cluster's own ones, the oldest first."""
     with unwinding_on_signals(), explained():
         archive = open_archive(url, key_file, note)
         chains = archive.chains(skip_newer=isinstance(history, str))
         chain = _selected(chains, history, None, note)
-        return versions_of(archive, chain, key, partial(_note_stretch, note, chain))
+        earlier = [] if isinstance(history, str) else predecessors(chains, history, chain)
+        return versions_of(archive, [*earlier, chain], key, partial(_note_stretch, note))
 
 
 def _point(moment: Moment) -> Point:

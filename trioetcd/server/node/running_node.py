@@ -384,9 +384,11 @@ def _add_lazy_endpoints(
         from trioetcd.server.api.pages.debug import BackupHistoriesPage
 
         # Without a backup now, the member may have had one before its startup.
-        noted = read_own_histories(parts.seams.disk, parts.storage.log_writer.directory).histories
+        noted = read_own_histories(parts.seams.disk, parts.storage.log_writer.directory)
         backup = parts.backup
-        return BackupHistoriesPage(lambda: backup.access.own_histories if backup else noted)
+        return BackupHistoriesPage(
+            lambda: noted.former | (backup.access.own_histories if backup else noted.histories)
+        )
 
     def reused_leases() -> Page:
         from trioetcd.server.api.pages.debug import ReusedLeasesPage

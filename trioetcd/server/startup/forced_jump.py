@@ -84,7 +84,7 @@ def _jump(storage: Storage, settings: NodeSettings, unix_seconds: float, log: Lo
     rows = bumped_rows(revision, amount)
     _save_state(storage, settings, log.bind(revision=revision))
     _begin_log(storage, [note], log)
-    _forget_histories(storage)
+    _give_up_histories(storage)
     for name, value in rows:
         offline.rows.put(META, name, value)
     offline.apply([note])
@@ -147,9 +147,10 @@ def _begin_log(storage: Storage, entries: list[Entry], log: Log) -> None:
         log.info("purged", file=segment.name)
 
 
-def _forget_histories(storage: Storage) -> None:
+def _give_up_histories(storage: Storage) -> None:
     """The leader would continue its own history of the backup with a gap, and begin no new one."""
     disk, wal = storage.disk, storage.paths.wal
     notes = read_own_histories(disk, wal)
     if notes.histories:
-        write_own_histories(disk, wal, set(), notes.failing_since, notes.ancestor)
+        former = notes.former | notes.histories
+        write_own_histories(disk, wal, notes._replace(histories=frozenset(), former=former))

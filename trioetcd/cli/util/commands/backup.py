@@ -13,7 +13,7 @@ from typing import Any
 
 from trioetcd.actors.backup.archive import Archive, open_archive
 from trioetcd.actors.backup.chain import Chain
-from trioetcd.actors.backup.own_histories import write_own_histories
+from trioetcd.actors.backup.own_histories import OwnHistories, write_own_histories
 from trioetcd.actors.wal.disk import Disk, RealDisk
 from trioetcd.cli.errors import CommandFailed, Misused
 from trioetcd.cli.formatting import Table, unsupported_format
@@ -266,7 +266,7 @@ def run_restore(invocation: Invocation, amend: Callable[[Restored], None] = lamb
 
 def _record_ancestor(disk: Disk, ancestor: int | None, progress: StepProgress, wal: str) -> None:
     try:
-        write_own_histories(disk, wal, set(), ancestor=ancestor)
+        write_own_histories(disk, wal, OwnHistories(ancestor=ancestor))
     except OSError as error:
         progress.note(
             "failed to record which timeline was restored, so later commands will need --history: "

@@ -20,6 +20,13 @@ def select_history(chains: list[Chain], wanted: WantedHistory, point: Point) -> 
     return _history_with(point, chains if wanted is None else _histories_of(wanted, chains))
 
 
+def predecessors(chains: list[Chain], cluster: RunningCluster, chain: Chain) -> list[Chain]:
+    """A cluster's histories before its selected one that have the same key, the oldest first."""
+    own = _histories_of(cluster, chains)
+    earlier = own[: own.index(chain)]
+    return [one for one in earlier if one.snapshots and one.history.key_id == chain.history.key_id]
+
+
 def named_history(chains: list[Chain], name: str) -> Chain:
     """Raises NoSuchHistory."""
     for chain in chains:

@@ -30,12 +30,38 @@ class ArchivedVersion(NamedTuple):
 
 
 def versions_of(
-    archive: Archive, chain: Chain, key: bytes, on_stretch: Callable[[Stretch], None]
+    archive: Archive, chains: list[Chain], key: bytes, on_stretch: Callable[[Chain, Stretch], None]
 ) -> list[ArchivedVersion]:
-    """The key's versions in a history, the oldest first.
+    """The key's versions in histories that have succeeded each other, the oldest first.
 
     `on_stretch` is called before each stretch that is read.  Raises BackupError.
     """
+    found: list[ArchivedVersion] = []
+    for chain in chains:
+        later = _versions_in(archive, chain, key, partial(on_stretch, chain))
+        found = _joined(found, later, chain.start.revision)
+    return found
+
+
+def _joined(
+    earlier: list[ArchivedVersion], later: list[ArchivedVersion], start: int
+) -> list[ArchivedVersion]:
+    """Leave out the earlier versions that a history which begins at revision `start` has lost.
+
+    It has inherited either a version of the key, or the key's absence since a deletion.
+    """
+    if later and later[0].kv.mod_revision <= start:
+        inherited = later[0].kv.mod_revision
+    else:
+        inherited = max((one.kv.mod_revision for one in earlier if one.is_delete), default=0)
+    kept = [one for one in earlier if one.kv.mod_revision <= inherited]
+    last = kept[-1].kv.mod_revision if kept else 0
+    return kept + [one for one in later if one.kv.mod_revision > last]
+
+
+def _versions_in(
+    archive: Archive, chain: Chain, key: bytes, on_stretch: Callable[[Stretch], None]
+) -> list[ArchivedVersion]:
     if not chain.snapshots:
         raise BackupError(f"timeline {chain.history.id} has no snapshot yet")
     found: dict[int, ArchivedVersion] = {}

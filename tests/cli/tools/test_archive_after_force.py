@@ -1,0 +1,88 @@
+"""`undo --from` and `history --from` reach the timeline from before `--force-new-cluster`."""
+
+import json
+import shutil
+from contextlib import asynccontextmanager
+
+import pytest
+import trio
+
+from tests.cli.ctl.terminal import Terminal, say
+from tests.free_port import free_port
+from trioetcd import NodeSettings, open_node
+
+pytestmark = pytest.mark.slow
+
+
+class Member:
+    """One data directory, which is started several times."""
+
+    def __init__(self, folder) -> None:
+        self.data, self.archive = folder / "data", folder / "archive"
+        self._peer_url = f"http://127.0.0.1:{free_port()}"
+        self._endpoint = ""
+
+    @asynccontextmanager
+    async def running(self, *, has_backup=True, **settings):
+        backup = {"backup_to": str(self.archive)} if has_backup else {}
+        settings = NodeSettings(
+            data_dir=self.data, peer_urls=[self._peer_url], fsync=False, **backup, **settings
+        )
+        async with (
+            open_node(settings, listen=["http://127.0.0.1:0"]) as node,
+            node.client() as client,
+        ):
+            self._endpoint = f"--endpoints={node.client_urls[0]}"
+            if has_backup:
+                await self.archived((await client.put("started", "")).revision)
+            yield client
+
+    async def archived(self, revision: int) -> None:
+        while not any(self.archive.glob(f"*/*-r{revision}-*")):  # noqa: ASYNC110
+            await trio.sleep(0.05)
+
+    async def ctl(self, *words: str) -> str:
+        return await say(Terminal(None), self._endpoint, *words)
+
+    async def lose_quorum(self) -> None:
+        async with self.running(has_backup=False):
+            absent = f"--peer-urls=http://127.0.0.1:{free_port()}"
+            await self.ctl("member", "add", "absent", absent)
+
+    async def versions(self, key: str) -> list[int]:
+        listed = await self.ctl("history", key, "-w", "json", "--from", str(self.archive))
+        return [one["revision"] for one in json.loads(listed)]
+
+
+@pytest.mark.parametrize("forces", [1, 2])
+async def test_a_survivor_that_was_behind_reads_its_past_and_gets_lost_writes_back(
+    tmp_path, forces
+):
+    member = Member(tmp_path)
+    async with member.running() as client:
+        kept = [(await client.put("app/kept", value)).revision for value in ("1", "2")]
+        gone = [(await client.put("app/gone", "1")).revision]
+        gone.append((await client.delete("app/gone")).revision)
+        await member.archived(gone[-1])
+    shutil.copytree(member.data, tmp_path / "behind")
+    async with member.running() as client:
+        await client.put("app/kept", "lost")
+        lost = (await client.put("app/gone", "lost")).revision
+        await member.archived(lost)
+    shutil.rmtree(member.data)
+    (tmp_path / "behind").rename(member.data)
+
+    for _ in range(forces):
+        await member.lose_quorum()
+        async with member.running(force_new_cluster=True) as client:
+            kept.append((await client.put("app/kept", "3")).revision)
+            await member.archived(kept[-1])
+
+    async with member.running() as client:
+        assert len(list(member.archive.iterdir())) == 1 + forces
+        assert await member.versions("app/kept") == kept
+        assert await member.versions("app/gone") == gone
+        undo = ("undo", "app/", "--yes", "--from", str(member.archive))
+        for revision, values in (lost, [b"lost"] * 2), (kept[0], [b"1"]), (kept[-1], [b"3"]):
+            await member.ctl(*undo, f"--to={revision}")
+            assert [kv.value for kv in await client.get_prefix("app/")] == values
