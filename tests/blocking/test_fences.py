@@ -20,6 +20,7 @@ def server():
         yield server
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("kind", KINDS)
 def test_each_client_takes_a_blocking_lock_for_one_acquisition(server, kind):
     lock = server.client.namespace("other/").lock("a")

@@ -165,6 +165,7 @@ def test_words_that_match_nothing_lead_to_the_list(capsys, word):
     assert ("\ttrioetcd manual recovery\n" in errors) == (word == "recovry")
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("question", "section"),
     [

@@ -190,6 +190,7 @@ async def test_a_cancelled_grant_leaves_no_lease(client):
             pass
 
 
+@pytest.mark.slow
 async def test_a_client_revokes_a_cancelled_grant_before_it_closes(autojump_clock):
     async def grant_without_response(ttl, lease_id):
         await other.grant_lease(ttl, lease_id)

@@ -27,6 +27,7 @@ def test_an_operation_has_the_options_of_the_clients_method(name):
     assert options(getattr(op, name)) == options(getattr(Client, METHODS[name]))
 
 
+@pytest.mark.slow
 async def test_operations_give_the_results_of_the_clients_methods(client):
     for key in ("p/b", "p/c", "p/a", "q"):
         await client.put(key, key)

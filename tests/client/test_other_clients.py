@@ -3,6 +3,7 @@
 import asyncio
 
 import aetcd
+import pytest
 import trio
 
 from trioetcd import open_node
@@ -32,6 +33,7 @@ async def talk(port: int) -> list[bytes]:
     return seen
 
 
+@pytest.mark.slow
 async def test_aetcd_talks_to_a_node_in_its_own_program():
     async with open_node(listen=["http://127.0.0.1:0"]) as node, trio_asyncio.open_loop():
         port = int(node.client_urls[0].rpartition(":")[2])

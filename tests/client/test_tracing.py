@@ -241,6 +241,7 @@ PROGRAMS = {
 }
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("kind", PROGRAMS)
 def test_all_clients_make_the_same_traces(kind, spans, caplog):
     PROGRAMS[kind](spans)

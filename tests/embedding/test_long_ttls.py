@@ -2,6 +2,7 @@
 
 from pathlib import Path
 
+import pytest
 import trio
 
 from trioetcd import Node, NodeSettings, open_node
@@ -31,6 +32,7 @@ async def test_a_single_member_in_memory_writes_nothing_during_a_long_lease(auto
         assert not await client.get("k")
 
 
+@pytest.mark.slow
 async def test_the_ttl_runs_on_after_a_restart_with_a_data_directory(
     autojump_clock, tmp_path: Path
 ):

@@ -8,6 +8,7 @@ from tests.grpc_proxy.world import IDENTIFY, World, receive, run, simulated
 from trioetcd.actors.watch.encoding import DENIED
 from trioetcd.wire.errors import EtcdError, Status
 
+pytestmark = pytest.mark.slow
 USERS = {"alice": (b"a", b"b"), "bob": (b"a", b"b")}
 
 

@@ -194,6 +194,7 @@ async def renew(stream, lease: int) -> int:
     return response.TTL
 
 
+@pytest.mark.slow
 @simulated(members=1)
 async def test_renewals_share_a_stream_and_a_refusal_ends_only_its_own(world: World):
     root = await world.enable_auth(user=(b"a", b""))
@@ -230,6 +231,7 @@ async def test_synchronized_endpoints_are_used_for_a_failover(world: World):
     assert (await world.caller().call("KV.Put", key=b"a")).header.revision == 2
 
 
+@pytest.mark.slow
 @simulated(members=1, advertise_url="proxy:1", resolver_prefix=b"p", resolver_ttl=3)
 async def test_proxies_list_each_other_while_they_run(world: World):
     call = world.caller().call

@@ -62,6 +62,7 @@ def test_a_key_file_gives_the_same_key(tmp_path):
     assert len(results) > 2 * SAMPLES
 
 
+@pytest.mark.slow
 def test_a_stored_setting_gives_the_same_text(tmp_path):
     old = released("trioetcd/client/recipes/settings_parser/entries.py", tmp_path)
     results = set()

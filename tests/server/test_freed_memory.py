@@ -24,6 +24,7 @@ print(pages() - before)
 """
 
 
+@pytest.mark.slow
 @pytest.mark.skipif(platform.libc_ver()[0] != "glibc", reason="other C libraries decide otherwise")
 def test_copies_of_values_use_the_memory_of_earlier_ones():
     ended = subprocess.run([sys.executable, "-c", COPY_VALUES], capture_output=True, check=True)

@@ -549,6 +549,7 @@ def test_with_authentication_a_join_needs_root_and_a_restart_does_not():
 # -- Learners that are added by hand
 
 
+@pytest.mark.slow
 def test_a_plain_learner_with_data_stays_one_when_it_restarts_with_join():
     async def play(cluster: Cluster) -> None:
         async with library(cluster, *cluster.members) as client:

@@ -70,6 +70,7 @@ def file_of(member: FaultyMember) -> str | None:
     return Image.of(member).path_of("lease-ttls")
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("how", ["stop", "kill", "lose_power"])
 def test_the_ttl_runs_on_through_restarts_in_quick_succession(how: str):
     async def play(cluster: Cluster) -> None:
@@ -97,6 +98,7 @@ def test_the_ttl_runs_on_when_all_members_lose_power(has_gate: bool):
     run_scenario(1, play, lease_checkpoints=has_gate, **SLOW)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("is_renewed", [False, True])
 def test_a_startup_follows_the_log_from_the_file_on_even_across_snapshots(is_renewed: bool):
     async def play(cluster: Cluster) -> None:
@@ -115,6 +117,7 @@ def test_a_startup_follows_the_log_from_the_file_on_even_across_snapshots(is_ren
     run_scenario(1, play, 1, retention=Retention(snapshot_count=10, catchup_entries=2), **SLOW)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("damage", ["empty", "cut", "flipped"])
 def test_a_damaged_file_restarts_the_ttl_and_is_removed(damage: str):
     async def play(cluster: Cluster) -> None:
@@ -130,6 +133,7 @@ def test_a_damaged_file_restarts_the_ttl_and_is_removed(damage: str):
     run_scenario(1, play, members=1, **SLOW)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("way", ["put back", "put back whole", "forced", "restored"])
 def test_data_from_before_a_renewal_get_the_whole_ttl(way: str):
     """The file is from the time of those data, so it still has the checkpoint."""
@@ -156,6 +160,7 @@ def test_data_from_before_a_renewal_get_the_whole_ttl(way: str):
     run_scenario(1, play, members=1, data_dir=Path("/data"), **SLOW)
 
 
+@pytest.mark.slow
 def test_a_copy_of_a_forced_member_gets_the_whole_ttl_when_it_is_forced_again():
     """A second force appends no entry, so no term separates the checkpoints from the leader."""
 
@@ -268,6 +273,7 @@ def test_a_file_that_cannot_be_written_costs_one_warning(monkeypatch: pytest.Mon
     run_scenario(1, play, members=1, **SLOW)
 
 
+@pytest.mark.slow
 def test_a_lease_that_is_kept_alive_is_renewed_while_the_disk_hangs():
     async def play(cluster: Cluster) -> None:
         member = await aged_lease(cluster)
@@ -280,6 +286,7 @@ def test_a_lease_that_is_kept_alive_is_renewed_while_the_disk_hangs():
     run_scenario(1, play, members=1, **SLOW)
 
 
+@pytest.mark.slow
 def test_a_renewal_in_the_last_second_counts_although_its_clear_takes_longer():
     async def play(cluster: Cluster) -> None:
         member = await aged_lease(cluster)

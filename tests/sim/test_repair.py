@@ -242,6 +242,7 @@ def test_a_survivor_with_a_damaged_database_can_force_a_new_cluster():
     scenario(play, retention=OFTEN)
 
 
+@pytest.mark.slow
 def test_a_sole_member_catches_up_an_older_database_from_the_rest_of_its_log():
     async def play(cluster: Cluster) -> None:
         [member] = cluster.members

@@ -682,6 +682,7 @@ def test_a_replica_that_has_left_keeps_its_data_if_it_cannot_say_whose_they_are(
     run_scenario(play, members=1)
 
 
+@pytest.mark.slow
 def test_a_replica_that_has_left_does_not_wait_for_voters_of_an_earlier_release():
     async def play(cluster: Cluster) -> None:
         disk = MemoryDisk()

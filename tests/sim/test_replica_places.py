@@ -129,6 +129,7 @@ def test_a_replica_finds_a_sole_voter_that_has_moved_during_its_absence():
     run_scenario(play, members=1)
 
 
+@pytest.mark.slow
 def test_a_replica_that_was_killed_right_after_its_addition_is_replaced_at_a_new_url():
     async def play(cluster: Cluster) -> None:
         with pytest.MonkeyPatch.context() as patch:

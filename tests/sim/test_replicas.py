@@ -113,6 +113,7 @@ def test_an_ordinary_learner_still_refuses_clients():
     run_scenario(play, members=1)
 
 
+@pytest.mark.slow
 def test_a_sole_voter_reads_nothing_older_than_its_replica_has_acknowledged():
     async def play(cluster: Cluster) -> None:
         status = cluster.voters[0].node.parts.raft.status

@@ -12,6 +12,7 @@ from tests.sim.cluster import Cluster, until
 from tests.sim.replicas import SHORT_LOG, replicas, run_scenario
 from trioetcd.wire.errors import Status
 
+pytestmark = pytest.mark.slow
 CHANGES = {
     "revoke": [("UserRevokeRole", {"name": "alice", "role": "r"})],
     "replace": [

@@ -35,6 +35,7 @@ async def test_a_virtual_clock_does_not_jump_past_a_slow_disk_or_a_password_hash
         assert trio.current_time() - began < 0.1
 
 
+@pytest.mark.slow
 async def test_what_is_wrong_at_the_start_is_said_in_no_group():
     async with open_node(listen=["http://127.0.0.1:0"]) as node:
         with pytest.raises(StartError, match="address already in use"):

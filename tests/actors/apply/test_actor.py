@@ -156,6 +156,7 @@ async def test_a_step_applies_some_megabytes(autojump_clock):
         assert steepest <= 2 * 4  # tasks take turns, in either order
 
 
+@pytest.mark.slow
 @pytest.mark.usefixtures("without_raft")
 async def test_the_first_slice_is_applied_at_once_and_the_rest_in_order(autojump_clock):
     async with open_node(NodeSettings()) as node:

@@ -51,6 +51,7 @@ async def rewrite(client, times: int, *, deletes: bool = False) -> int:
     return written.revision
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("deletes", [False, True])
 async def test_compaction_keeps_up_with_writes_that_leave_no_time_for_its_pauses(
     autojump_clock, monkeypatch, deletes: bool

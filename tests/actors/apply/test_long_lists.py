@@ -28,6 +28,7 @@ async def pass_steps(steps: int) -> None:
         await trio.lowlevel.checkpoint()
 
 
+@pytest.mark.slow
 async def test_a_list_has_all_its_keys_or_is_refused_whenever_a_compaction_comes(autojump_clock):
     found: list[int | None] = []
 

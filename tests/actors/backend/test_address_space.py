@@ -94,6 +94,7 @@ def run(program: str, directory: Path, free_mib: int) -> list[str]:
     return said.stdout.splitlines()
 
 
+@pytest.mark.slow
 def test_a_defragmentation_uses_a_smaller_map_if_address_space_is_short(tmp_path: Path):
     assert run(DEFRAGMENT, tmp_path, 300) == ["done", "done", "['db.lmdb', 'db.lmdb-lock']"]
 

@@ -82,6 +82,7 @@ def test_many_rows_are_read_wherever_each_of_them_is(engine: Engine):
     engine.abort()
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("seed", range(5))
 def test_a_layer_of_several_parts_reads_and_commits_like_one_dictionary(engine, monkeypatch, seed):
     monkeypatch.setattr("trioetcd.actors.backend.backend.PART_ROWS", 3)

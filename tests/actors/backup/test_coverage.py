@@ -2,11 +2,13 @@
 
 from pathlib import Path
 
+import pytest
 import trio
 
 from tests.actors.backup.world import World, true_time
 
 
+@pytest.mark.slow
 def test_a_partitioned_leader_records_no_coverage_past_the_partition(tmp_path: Path):
     """Without a read index it cannot know whether another leader has committed entries."""
 

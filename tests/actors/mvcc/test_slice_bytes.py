@@ -134,6 +134,7 @@ def test_a_range_with_scattered_large_values_is_read_in_limited_steps(large_ever
         assert [kv.value for kv in answer.kvs] == values
 
 
+@pytest.mark.slow
 def test_history_is_read_a_limited_number_of_bytes_at_a_time(filled: tuple[Store, CountingEngine]):
     store, engine = filled
     revision, found = 2, []
@@ -203,6 +204,7 @@ def large_store() -> tuple[Store, CountingEngine]:
     return filled_with([LARGE] * 100)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("reads", [*READS, "comparison"])
 def test_a_transaction_that_reads_many_bytes_of_few_keys_does_so_in_slices(reads: str):
     request = txn([*READS.get(reads, []), Put(key=b"last")])

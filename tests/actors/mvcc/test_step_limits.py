@@ -202,6 +202,7 @@ def dictionaries_in(root: object) -> list[dict]:
     return [one for one in found.values() if isinstance(one, dict)]
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("has_lease_for_each_key", [False, True])
 def test_no_dictionary_grows_with_the_size_of_a_deletion(monkeypatch, has_lease_for_each_key: bool):
     """Python rebuilds a growing dictionary in one step."""

@@ -227,6 +227,7 @@ def test_a_replica_that_has_forgotten_the_leader_cannot_ask_it():
     assert cluster[REPLICA].ready() is None
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("seeds", [range(3), pytest.param(range(3, 25), marks=pytest.mark.slow)])
 @pytest.mark.parametrize("voters", [1, 3, 5])
 def test_every_promise_holds_in_random_schedules_with_replicas(voters: int, seeds: range):

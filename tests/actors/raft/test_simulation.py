@@ -25,6 +25,7 @@ def test_a_schedule_is_a_function_of_its_seed():
     assert len(traces[0]) > 100
 
 
+@pytest.mark.slow
 def test_the_schedules_reach_the_corners():
     """What the schedules are for does happen in them."""
     seen: set[str] = set()

@@ -18,6 +18,7 @@ from trioetcd.wire.support.log import NullLog
 from trioetcd.wire.tls.factory import ClientTLS
 from trioetcd.wire.tls.presented import MAX_NAME_CHARACTERS
 
+pytestmark = pytest.mark.slow
 YEAR_1 = forge.tagged(0x18, b"00010101000000Z")
 UNSAFE = "\x1b[2J\r\n\u202e"
 

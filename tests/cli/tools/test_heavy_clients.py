@@ -70,6 +70,7 @@ async def test_the_probes_of_monitors_are_not_listed(served, user):
     assert await listed() == before != []
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("calls", "shown"),
     [

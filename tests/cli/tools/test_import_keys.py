@@ -152,6 +152,7 @@ async def test_the_largest_value_that_a_put_accepts_is_imported(export):
         assert "1 new" in await imported(terminal, export(f"a={'v' * size}", 5))
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("flags", [(), ("--dry-run",)])
 @pytest.mark.parametrize("size", [4000, 1_000_000])  # etcd's limit, and gRPC's
 async def test_a_value_past_the_limit_is_named_before_anything_is_written(flags, size, export):

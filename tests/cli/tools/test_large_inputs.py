@@ -33,6 +33,7 @@ def held(monkeypatch) -> list[int]:
     return sizes
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("line", ["export a/", "diff a/ 1 now", "undo a/ --to 1 --dry-run"])
 @pytest.mark.parametrize("small_keys", [0, 40])
 async def test_a_page_is_bounded_by_bytes(line: str, small_keys: int, held: list[int]):
@@ -43,6 +44,7 @@ async def test_a_page_is_bounded_by_bytes(line: str, small_keys: int, held: list
     assert 0 < max(held) <= kv.FIRST_SCAN_KEYS * len(LARGE)
 
 
+@pytest.mark.slow
 async def test_without_a_stream_a_page_follows_the_size_of_the_values(held: list[int]):
     async with open_terminal() as terminal, terminal.client() as client:
         for number in range(50):

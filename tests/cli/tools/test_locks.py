@@ -4,6 +4,7 @@ import json
 import os
 import platform
 
+import pytest
 import trio
 
 from tests.cli.ctl.terminal import Terminal, open_terminal
@@ -16,6 +17,7 @@ from trioetcd.wire.support.tasks import background_tasks
 PROCESS = {"host": platform.node(), "pid": os.getpid()}
 
 
+@pytest.mark.slow
 async def test_holders_and_waiters_are_shown_whichever_member_they_call():
     members = {name: (f"http://127.0.0.1:{free_port()}",) for name in "ab"}
 

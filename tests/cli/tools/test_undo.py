@@ -102,6 +102,7 @@ async def test_what_cannot_be_undone_is_refused(words, status, text):
         assert len(await contents(client)) == 2
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("is_terminal", [True, False])
 async def test_only_a_terminal_gets_a_summary_of_a_large_change(is_terminal):
     async with opened(is_terminal=is_terminal) as (terminal, client):
@@ -133,6 +134,7 @@ async def test_many_keys_and_large_values_fit_small_limits(monkeypatch):
         assert await contents(client) == then
 
 
+@pytest.mark.slow
 async def test_keys_that_change_after_the_question_are_reported_and_kept(monkeypatch):
     async with opened() as (terminal, client):
         revision = await fill(client, dict.fromkeys("abcde", "old"))

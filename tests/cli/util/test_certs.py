@@ -170,6 +170,7 @@ def test_any_files_can_be_checked(certs, tmp_path):
     assert "root.pem: root: for clients, until " in refused.out
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("subject", "extensions"),
     [

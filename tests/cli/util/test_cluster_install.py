@@ -154,6 +154,7 @@ def test_an_initial_member_that_hangs_is_reported(host, folder, monkeypatch):
         install(host, folder)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("status", [1, REPLACEMENT_REFUSED_STATUS])
 @pytest.mark.parametrize("is_started_by_hand", [False, True])
 def test_only_a_refused_replacement_is_disabled(
@@ -326,6 +327,7 @@ def try_address(monkeypatch) -> Callable[[str], None]:
     return try_folder
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("is_initial", [False, True])
 def test_the_advice_corrects_a_mistyped_address(
     run, try_address, tmp_path, monkeypatch, is_initial

@@ -24,6 +24,7 @@ from trioetcd.cli.util.cluster.installation.host import TookTooLong
 from trioetcd.cli.util.cluster.installation.plan import RECORD_FILE
 from trioetcd.cli.util.cluster.settings import parse_settings
 
+pytestmark = pytest.mark.slow
 QUOTA = "ETCD_QUOTA_BACKEND_BYTES"
 UNCHANGED = "a is unchanged\n"
 

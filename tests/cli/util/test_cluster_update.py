@@ -11,6 +11,7 @@ from tests.cli.util.trees import tree
 from trioetcd.cli.util.certificates import inspect, is_issued_by
 from trioetcd.cli.util.cluster.settings import SHARED_BEGIN, SHARED_END, parse_settings
 
+pytestmark = pytest.mark.slow
 NAMES = ("a", "b", "c")
 PAIRS = [f"{certs}/a" for certs in ("certs", "peer-certs")]
 

@@ -53,6 +53,7 @@ def test_status_and_hashkv_read_the_copy_and_etcds_path(member, run, tmp_path):
         assert run("hashkv", path).out == run("hashkv", "--data-dir", tmp_path / "member").out
 
 
+@pytest.mark.slow
 def test_a_truncated_copy_is_named(member, run, tmp_path):
     copy = member[0]
     copy.write_bytes(copy.read_bytes()[:10_000])

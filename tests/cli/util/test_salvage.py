@@ -247,6 +247,7 @@ def test_no_random_damage_goes_unreported_or_loses_the_other_pages(salvage, seed
     assert not util(["hashkv", f"--data-dir={tmp_path}/new"])
 
 
+@pytest.mark.slow
 def test_an_existing_file_and_a_wrong_directory_are_refused(run, original: Path, tmp_path: Path):
     assert "exists" in run("salvage", original / "whole", "--output", original / "whole.db").err
     assert (

@@ -15,6 +15,7 @@ def fail() -> None:
     raise ValueError("row 7")
 
 
+@pytest.mark.slow
 def test_what_the_check_raises_is_raised_by_each_wait():
     with begun(fail) as check:
         for _ in range(2):

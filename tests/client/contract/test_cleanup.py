@@ -173,6 +173,7 @@ def test_a_task_that_gather_leaves_behind_cannot_write(wrapper):
     run(program)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("inner_loss", [LOSS / 2, LOSS, 2 * LOSS])
 def test_the_loss_of_a_second_block_does_not_cut_the_cleanup_short(inner_loss):
     async def program(client):
@@ -216,6 +217,7 @@ def test_the_traceback_of_a_loss_shows_the_error_whose_cleanup_it_has_ended():
     run(program)
 
 
+@pytest.mark.slow
 def test_cleanup_has_a_limit():
     async def program(client):
         async with lost_lock(client, ends_within=CLEANUP_SECONDS + 0.3), AsyncExitStack() as stack:

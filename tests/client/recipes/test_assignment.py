@@ -12,6 +12,7 @@ from trioetcd.client.recipes.partitions.group import Group, encode_list
 from trioetcd.client.values import KeyValue
 from trioetcd.client.watch import Batch, Event
 
+pytestmark = pytest.mark.slow
 NAMES = "abcdefghijk"
 IDS = st.integers(1, 6)
 LISTS = st.frozensets(st.sampled_from(NAMES))

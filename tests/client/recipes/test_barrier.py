@@ -209,6 +209,7 @@ async def test_a_delayed_arrival_does_not_bring_back_a_participant_that_has_left
     assert waiters == [0]
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("is_compacted", [False, True])
 async def test_participants_do_not_each_read_all_others(autojump_clock, monkeypatch, is_compacted):
     monkeypatch.setattr(barrier_recipe, "LISTED_WAITERS", 1)

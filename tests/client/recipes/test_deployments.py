@@ -45,6 +45,7 @@ async def test_a_shutdown_lets_a_short_run_finish(autojump_clock):
     assert done
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("kind", ["cron", "every"])
 @pytest.mark.parametrize(
     ("old", "new", "starts", "due"),
@@ -71,6 +72,7 @@ async def test_a_moved_job_with_several_runs_does_not_run_twice(local, autojump_
     assert await runs_at(local, [36, 52], **daily("every", 4)) == [(52, 0)]
 
 
+@pytest.mark.slow
 async def test_a_job_that_becomes_rarer_loses_no_run(local, autojump_clock):
     assert await runs_at(local, [15, 16], every=HOUR) == [(15, 0), (16, 0)]
     assert await runs_at(local, [17, 27], **daily("cron", 3)) == [(27, 0)]
@@ -99,6 +101,7 @@ async def test_a_requested_run_of_a_new_schedule_uses_up_no_period(local, autoju
     assert (await one_run(local)).due == 0
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("kind", ["cron", "every"])
 async def test_a_moved_job_is_neither_due_nor_overdue(local, autojump_clock, kind):
     autojump_clock.jump(3 * HOUR - trio.current_time())

@@ -31,6 +31,7 @@ WRITES = [
 ]
 
 
+@pytest.mark.slow
 async def test_no_write_is_applied_after_the_release_or_under_the_next_acquisition(client):
     await client.put("k", 1)
     async with client.lock("locks/a") as lock:
@@ -49,6 +50,7 @@ async def test_no_write_is_applied_after_the_release_or_under_the_next_acquisiti
     assert await fenced.text("k") == (await fenced.txn(then=[op.get("k")])).text("k") == "1"
 
 
+@pytest.mark.slow
 async def test_a_holders_writes_do_what_the_clients_do_also_across_namespaces(client):
     async def effects(keys):
         found = []

@@ -28,6 +28,7 @@ RECIPES = {
 each_recipe = pytest.mark.parametrize("recipe", RECIPES.values(), ids=RECIPES)
 
 
+@pytest.mark.slow
 @each_recipe
 @pytest.mark.parametrize("wait", [inf, timedelta(seconds=40)])
 async def test_it_waits_for_the_cluster_and_logs_that_once(autojump_clock, caplog, recipe, wait):
@@ -84,6 +85,7 @@ async def test_the_wait_does_not_bound_the_election(autojump_clock, caplog):
     assert "waiting for the cluster" not in caplog.text
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("recipe", ["terms", "presence"])
 async def test_an_outage_just_after_the_first_contact_is_waited_out(autojump_clock, recipe):
     async def serve_later():

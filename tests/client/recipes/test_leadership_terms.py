@@ -144,6 +144,7 @@ async def test_what_cannot_begin_says_so(autojump_clock):
             await stand(client)
 
 
+@pytest.mark.slow
 async def test_a_candidate_that_was_cancelled_in_line_waits_through_an_outage(autojump_clock):
     async def serve_again() -> None:
         await trio.sleep(100)

@@ -150,6 +150,7 @@ async def test_a_foreign_key_that_blocks_a_lock_is_warned_about_once(kind, tmp_p
         assert [one.filename for one in warned] == [__file__]
 
 
+@pytest.mark.slow
 @pytest.mark.filterwarnings("error::RuntimeWarning")
 async def test_a_holder_is_recognized_where_keys_only_omits_the_lease(client, monkeypatch):
     """As etcd 3.7 does."""
@@ -238,6 +239,7 @@ async def test_a_lost_lease_says_what_was_held_and_why_it_is_lost(autojump_clock
         assert "no server has renewed it for 18 s" in str(error)
 
 
+@pytest.mark.slow
 async def test_a_waiter_whose_key_is_deleted_never_enters_the_block(client, autojump_clock):
     """Later waiters do not wait for it any more, so it would be a second holder."""
     entered = []

@@ -100,6 +100,7 @@ async def test_an_exception_is_logged_and_the_calls_continue(autojump_clock, loc
     assert caplog.text.count("the callback for changes of '' has failed") == 2
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("ending", ["job", "copy", "block"])
 @pytest.mark.parametrize("recipe", ["cache", "settings"])
 async def test_no_call_begins_after_the_end(autojump_clock, local, recipe, ending):

@@ -35,6 +35,7 @@ class Terms:
             self.events.append("ends")
 
 
+@pytest.mark.slow
 async def test_it_starts_in_an_outage_and_leads_again_after_each(autojump_clock, caplog):
     terms = Terms()
     async with cut_off() as (direct, client, served):
@@ -238,6 +239,7 @@ def test_the_job_stays_with_the_parent_and_resigns_at_its_exit(etcd):
     assert etcd.client.leases() == []
 
 
+@pytest.mark.slow
 async def test_a_function_that_ignores_its_loss_is_reported_again_and_again(autojump_clock, caplog):
     terms = Terms(cleanup_seconds=200)
     async with open_node() as node, node.client() as client:
@@ -253,6 +255,7 @@ async def test_a_function_that_ignores_its_loss_is_reported_again_and_again(auto
         terms._cleanup_seconds = 0
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("seconds", [0, 1, 4.9])  # until a thread would look at `is_lost` again
 async def test_a_function_that_ends_at_its_loss_or_stop_is_not_reported(
     autojump_clock, caplog, seconds

@@ -114,6 +114,7 @@ async def test_a_large_group_is_idle_and_a_rebalance_writes_what_moves(autojump_
             job.stop()
 
 
+@pytest.mark.slow
 async def test_a_server_with_a_low_limit_of_operations_gets_smaller_batches(autojump_clock, caplog):
     owners = Owners()
     async with open_node(NodeSettings(max_txn_ops=8)) as node, node.client() as client:
@@ -155,6 +156,7 @@ async def test_the_next_owner_begins_when_the_function_has_ended_or_is_cancelled
         assert ("is cancelled" in caplog.text) == (cleanup > 5)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("error", [None, KeyError("in the job")])
 async def test_a_function_that_ends_is_started_again_with_a_backoff(autojump_clock, caplog, error):
     starts = {"0": [], "1": []}
@@ -173,6 +175,7 @@ async def test_a_function_that_ends_is_started_again_with_a_backoff(autojump_clo
     assert caplog.text.count("(partition '0') has failed") == (4 if error else 0)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("blow", ["key", "lease", "prefix"])
 async def test_a_loss_cancels_the_function_and_the_worker_returns(autojump_clock, blow):
     owners = Owners(cleanup_seconds=100)
@@ -190,6 +193,7 @@ async def test_a_loss_cancels_the_function_and_the_worker_returns(autojump_clock
         assert (owners.shares, owners.overlaps, len(await client.leases())) == ({"a": 2}, [], 1)
 
 
+@pytest.mark.slow
 async def test_a_crashed_worker_is_replaced_after_its_ttl_and_joins_again(autojump_clock, caplog):
     owners = Owners()
     async with cut_off() as (direct, client, served):
@@ -206,6 +210,7 @@ async def test_a_crashed_worker_is_replaced_after_its_ttl_and_joins_again(autoju
     assert (owners.overlaps, caplog.text.count("has lost its partitions")) == ([], 1)
 
 
+@pytest.mark.slow
 async def test_a_worker_returns_after_a_restore_with_lower_revisions(autojump_clock):
     owners = Owners()
     async with restored_store() as (_, direct, client, restore):
@@ -232,6 +237,7 @@ async def test_a_key_with_a_lease_occupies_a_partition_and_is_reported(autojump_
         assert owners.shares == {"a": 2}
 
 
+@pytest.mark.slow
 async def test_an_ending_program_leaves_free_partitions_to_the_others(autojump_clock, monkeypatch):
     owners = Owners()
     async with open_node() as node, node.client() as a, node.client() as b:

@@ -9,6 +9,8 @@ from tests.client.conftest import CHANNELS
 from tests.seams import open_node
 from trioetcd.client.recipes import settings
 
+pytestmark = pytest.mark.slow
+
 
 @pytest.mark.parametrize("channel", CHANNELS)
 async def test_a_burst_is_parsed_a_few_times(autojump_clock, channel):

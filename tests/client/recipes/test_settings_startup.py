@@ -30,6 +30,7 @@ async def test_the_fallback_is_used_only_until_the_keys_are_valid(client, caplog
         assert config.current == Config(2)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("seconds_per_call", [None, 0.5])
 async def test_settings_wait_for_the_cluster(autojump_clock, caplog, seconds_per_call):
     async with cut_off() as (direct, client, served), Outlet() as outlet:

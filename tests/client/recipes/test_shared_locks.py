@@ -95,6 +95,7 @@ async def test_slots_go_to_the_waiters_in_order_whichever_holder_leaves(client):
         assert line.inside[3].token < line.inside[6].token < line.inside[7].token
 
 
+@pytest.mark.slow
 async def test_the_slots_of_dead_holders_pass_on(client):
     leases = [await dead_contender(client, 3) for _ in range(3)]
     async with open_line(client) as line:
@@ -104,6 +105,7 @@ async def test_the_slots_of_dead_holders_pass_on(client):
             await line.has(*range(count))
 
 
+@pytest.mark.slow
 async def test_dead_waiters_use_up_only_their_own_slots(local, autojump_clock):
     async with open_line(local) as line:
         await line.join(*(local.semaphore("l", 3) for _ in range(3)))
@@ -211,6 +213,7 @@ async def test_waiters_get_their_slots_although_the_database_is_full(local, auto
         await line.has(1, 3)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("refusal", [errors.NoSpace, errors.QuotaExceeded("no space")])
 async def test_a_free_slot_is_used_once_the_database_has_space_again(
     local, refusal, autojump_clock

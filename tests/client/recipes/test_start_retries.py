@@ -56,6 +56,7 @@ async def site():
         yield it
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("function", ["has the old password", "raises"])
 async def test_they_continue_after_a_refused_login(autojump_clock, caplog, function):
     async def note(new):
@@ -84,6 +85,7 @@ async def test_they_continue_after_a_refused_login(autojump_clock, caplog, funct
         assert presence.error is None
 
 
+@pytest.mark.slow
 async def test_reads_raise_from_a_denial_until_a_retry_succeeds(autojump_clock):
     async with site() as it:
         config = await it.client.settings("site/config/", Config).start()
@@ -117,6 +119,7 @@ async def test_a_block_and_the_first_contact_raise_a_refused_login(autojump_cloc
             await it.client.presence("site/up/1", wait=inf).start()
 
 
+@pytest.mark.slow
 async def test_a_patient_presence_starts_in_an_outage_and_registers_later(autojump_clock, caplog):
     async with cut_off() as (direct, client, served):
         with trio.fail_after(15):
@@ -138,6 +141,7 @@ async def test_a_patient_presence_is_there_when_it_has_started_without_an_outage
     assert "waiting" not in caplog.text
 
 
+@pytest.mark.slow
 async def test_a_block_and_a_limited_wait_do_not_begin_in_an_outage(autojump_clock):
     async with cut_off() as (_, client, _):
         with trio.move_on_after(100):

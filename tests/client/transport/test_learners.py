@@ -105,6 +105,7 @@ async def test_a_learner_is_asked_once_in_a_while(autojump_clock):
         assert puts.started >= 50
 
 
+@pytest.mark.slow
 async def test_a_learner_alone_says_what_it_is(autojump_clock):
     async with open_both() as (_, network), open_client(URLS[1], network=network) as client:
         for name in ("get", "put", "watch", "members"):

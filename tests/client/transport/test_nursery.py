@@ -33,6 +33,7 @@ async def test_a_lease_survives_one_failed_login(autojump_clock, caplog):
     assert "on purpose" in caplog.text
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("block", [lambda one: one.lease(6), lambda one: one.lock("a", ttl=6)])
 async def test_a_lease_is_lost_with_the_cause_if_logins_keep_failing(block, autojump_clock):
     async with client_with_password_function() as (client, fail_logins):
@@ -43,6 +44,7 @@ async def test_a_lease_is_lost_with_the_cause_if_logins_keep_failing(block, auto
         assert isinstance(lost.value.__cause__, Broken)
 
 
+@pytest.mark.slow
 async def test_background_work_continues_after_failed_logins(autojump_clock):
     async def note(job):
         seen.add(type(job).__name__)
@@ -82,6 +84,7 @@ async def test_a_call_fails_with_the_error_of_a_custom_network(method, autojump_
         await client.put("a", "1")
 
 
+@pytest.mark.slow
 async def test_the_client_survives_failing_jobs_clocks_and_validators(autojump_clock, caplog):
     async def job(_):
         fail()
@@ -124,6 +127,7 @@ def test_the_first_lookup_imports_nothing_that_a_fork_could_interrupt():
     assert subprocess.check_output([sys.executable, "-c", program], text=True) == "[]\n"
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("error", [SystemExit("no secret"), asyncio.CancelledError()], ids=repr)
 async def test_a_background_login_cannot_exit_the_program(error, autojump_clock, monkeypatch):
     monkeypatch.setattr(logins, "fail", Mock(side_effect=error))

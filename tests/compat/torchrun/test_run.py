@@ -77,6 +77,7 @@ def test_unanswered_swaps_and_deletes_report_their_success(join, lose_response):
     assert (run.delete("a"), run.delete("a")) == (True, False)
 
 
+@pytest.mark.slow
 def test_agents_that_start_at_once_get_the_same_run(join, lose_response):
     others = []
     lose_response(lambda send: (others.append(join()), send()))

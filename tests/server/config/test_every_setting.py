@@ -134,6 +134,7 @@ async def try_discovery() -> None:
             await discover(config, MemoryNetwork(), names, random.Random(0), NullLog())
 
 
+@pytest.mark.slow
 def test_every_setting_is_read(monkeypatch, tmp_path):
     no_exporter = SimpleNamespace(Tracing=Mock(return_value=None))  # the extra may be missing
     monkeypatch.setitem(sys.modules, "trioetcd.server.api.observe.tracing", no_exporter)

@@ -204,6 +204,7 @@ async def test_a_check_that_a_compaction_overtakes_is_repeated_without_a_warning
         assert "failed to check for corruption" not in logged
 
 
+@pytest.mark.slow
 async def test_a_member_that_differs_does_not_begin_to_serve(autojump_clock):
     async with three_members() as cluster:
         leader = await cluster.leader()
@@ -241,6 +242,7 @@ async def test_a_member_that_catches_up_while_it_is_checked_begins_to_serve(auto
         assert (await follower.caller.get(b"0")).kvs[0].version == 4
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("size", [2, 3])
 async def test_a_member_is_blamed_only_by_a_majority(size, autojump_clock):
     async with open_cluster(size) as cluster:
@@ -254,6 +256,7 @@ async def test_a_member_is_blamed_only_by_a_majority(size, autojump_clock):
         assert leader.parts.alarms.is_raised(blamed, etcdserverpb.CORRUPT)
 
 
+@pytest.mark.slow
 async def test_an_alarm_stays_until_all_members_that_it_may_mean_are_compared(autojump_clock):
     async with three_members() as cluster:
         leader = await cluster.leader()

@@ -136,6 +136,7 @@ def test_a_write_whose_condition_has_changed_since_cannot_be_explained():
     assert prove(log, log) is Proof.DIFFERS
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("seed", range(10))
 def test_no_earlier_state_of_random_writes_matches_unless_it_is_the_same(seed):
     rng, log = random.Random(seed), [OLD]

@@ -224,6 +224,7 @@ async def test_the_last_founder_is_not_told_to_just_delete_its_data(autojump_clo
         assert "second cluster" in str(app.ends["a"])
 
 
+@pytest.mark.slow
 async def test_the_first_join_to_an_idle_member_logs_no_warning(autojump_clock, caplog):
     caplog.set_level(logging.WARNING)
     async with application("a") as app:

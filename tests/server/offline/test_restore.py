@@ -43,6 +43,7 @@ async def test_a_bump_counts_from_the_last_row_or_a_later_compaction(
     assert engine.get(META, SCHEDULED_COMPACTION) == row_key(bumped, 0)
 
 
+@pytest.mark.slow
 async def test_a_restored_log_is_synced(autojump_clock):
     disk, _ = await restored(1)
     [name] = disk.list(TASK.wal_dir)

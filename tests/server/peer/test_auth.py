@@ -12,6 +12,7 @@ from trioetcd.wire.errors import InvalidAuthToken, PermissionDenied, UserEmpty
 CHEAP = 4  # cost of passwords
 
 
+@pytest.mark.slow
 async def test_a_token_from_a_follower_is_valid_at_every_member(autojump_clock):
     async with three_members(bcrypt_cost=CHEAP) as cluster:
         leader = await cluster.leader()

@@ -37,6 +37,7 @@ def block(cluster: Cluster, member: FaultyMember, direction: str) -> None:
         cluster.network.block_dialing(*names)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("seconds", [5, 20])
 def test_clients_and_commands_wait_for_slow_dns(seconds: int):
     async def play(cluster: Cluster) -> None:

@@ -9,6 +9,7 @@ from trioetcd.wire.errors import LeaderChanged, LeaseNotFound, NotPrimaryLessor
 from trioetcd.wire.pb import etcdserverpb
 
 
+@pytest.mark.slow
 async def test_three_members_elect_a_leader_and_apply_the_same(autojump_clock):
     async with three_members() as cluster:
         leader = await cluster.leader()

@@ -91,6 +91,7 @@ async def test_a_leader_without_a_quorum_stops_its_duties(autojump_clock):
         assert leader.node.parts.lessor.term is None
 
 
+@pytest.mark.slow
 async def test_a_leader_that_stops_waits_until_members_of_etcd_know_the_next(
     autojump_clock, monkeypatch
 ):

@@ -32,6 +32,7 @@ async def test_a_learner_joins_follows_and_is_promoted(autojump_clock):
         assert (await learner.caller.put(b"x")).header.revision == 4
 
 
+@pytest.mark.slow
 async def test_a_member_that_is_removed_stops_by_itself(autojump_clock):
     async with three_members() as cluster:
         leader = await cluster.leader()
@@ -82,6 +83,7 @@ async def test_the_cluster_continues_after_its_leader_is_removed(autojump_clock)
         assert (await other.caller.put(b"x")).header.revision == 2
 
 
+@pytest.mark.slow
 async def test_changes_that_would_endanger_the_quorum_are_refused(autojump_clock):
     async with three_members() as cluster:
         leader = await cluster.leader()
@@ -98,6 +100,7 @@ async def test_changes_that_would_endanger_the_quorum_are_refused(autojump_clock
         assert refusal == "etcdserver: unhealthy cluster"
 
 
+@pytest.mark.slow
 async def test_only_a_linearizable_member_list_needs_a_quorum(autojump_clock):
     async with open_cluster(2) as cluster, cluster[0].client() as client:
         cluster.partition(cluster[0])

@@ -112,6 +112,7 @@ async def test_a_restored_database_is_never_combined_with_an_old_log(
     assert contents(settings.data_dir) == before
 
 
+@pytest.mark.slow
 async def test_a_restored_log_without_its_database_is_refused_and_nothing_is_created(settings):
     snapshot = settings.data_dir.parent / "saved.db"
     await run(settings, "a", snapshot=snapshot)
@@ -154,6 +155,7 @@ async def test_a_log_that_ends_before_its_database_is_refused(settings):
         await run(settings)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("is_forced", [False, True])
 async def test_a_single_member_that_keeps_only_its_log_replays_it(settings, is_forced):
     settings = replace(settings, wal_dir=settings.data_dir.with_name("wal"))

@@ -14,6 +14,7 @@ from trioetcd.server.config.node_settings import NodeSettings
 UNKNOWN_KIND = b"\x92\xbf\x02\x00"  # an empty field 5106
 
 
+@pytest.mark.slow
 async def test_it_says_why_and_leaves_the_data_as_they_were(tmp_path: Path):
     settings = NodeSettings(data_dir=tmp_path)
     with pytest.RaisesGroup(

@@ -249,6 +249,7 @@ def test_members_that_keep_only_their_logs_serve_while_the_third_is_down(affecte
     scenario(play)
 
 
+@pytest.mark.slow
 def test_a_sole_member_with_only_a_snapshot_file_does_not_begin_again():
     async def play(cluster: Cluster) -> None:
         [sole] = cluster.members

@@ -4,6 +4,8 @@ import os
 import subprocess
 import sys
 
+import pytest
+
 from tests.architecture.source import ROOT
 
 READ = """
@@ -37,6 +39,7 @@ def read(implementation: str) -> list[str]:
     ).stdout.splitlines()
 
 
+@pytest.mark.slow
 def test_both_parsers_read_the_same():
     found = read("python")
     assert found == read("upb")

@@ -195,6 +195,7 @@ async def test_without_an_answer_nothing_is_done(autojump_clock):
     assert done.err == "Error: http://127.0.0.1:1 does not answer: connection refused\n"
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("keys", "largest"),
     [
@@ -214,6 +215,7 @@ async def test_prefixes_are_cut_at_separators(keys: tuple[str, ...], largest: by
     assert "trioetcd ctl du" in last
 
 
+@pytest.mark.slow
 async def test_a_terminal_is_told_each_step_before_it_begins(monkeypatch, tmp_path):
     call_at, announced = Session.call_at, {}
 

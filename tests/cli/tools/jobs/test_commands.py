@@ -189,6 +189,7 @@ async def test_a_queue_with_two_underscores_needs_no_worker_to_be_requeued(
     assert await queue.get() == b"item"
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("namespace", "given", "listed"),
     [
@@ -211,6 +212,7 @@ async def test_without_workers_a_guessed_name_is_not_requeued(
     assert await queue.get(wait=0) == b"item"
 
 
+@pytest.mark.slow
 async def test_a_worker_vouches_for_an_unlikely_name_and_discard_needs_none(terminal, client):
     queue = client.queue("acme/__orders", max_attempts=1)
     await make_dead(queue, "discarded")

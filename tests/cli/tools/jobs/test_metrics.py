@@ -42,6 +42,7 @@ def samples(text):
     return {series: float(value) for series, value in pairs}
 
 
+@pytest.mark.slow
 async def test_the_figures_of_the_alerts_grow_without_workers(terminal, client, autojump_clock):
     await trio.sleep_until(1)
     await client.queue("mails").put("x")

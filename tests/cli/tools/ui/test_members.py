@@ -129,6 +129,7 @@ async def test_an_open_page_logs_in_once_and_again_for_a_lost_token(user: str, m
     assert (logins, payload["members"][0]["role"]) == ([], "leader")
 
 
+@pytest.mark.slow
 async def test_a_silent_cluster_is_reported_as_silent(autojump_clock):
     """Nothing waits for it without end."""
     async with open_pages(network=MemoryNetwork()) as browser:
@@ -145,6 +146,7 @@ async def test_a_silent_cluster_is_reported_as_silent(autojump_clock):
         assert "other members may still serve" in str((await browser.read("overview"))["findings"])
 
 
+@pytest.mark.slow
 async def test_good_news_expire_while_members_are_slow(autojump_clock, monkeypatch):
     gather, delays = overview.gather_facts, []
 

@@ -8,6 +8,7 @@ from tests.cli.tools.jobs.samples import make_dead, run_job, waiting_worker
 from tests.cli.tools.ui.pages import Browser, open_pages
 from trioetcd.cli.tools.ui.applications import DEAD, check_applications
 
+pytestmark = pytest.mark.slow
 # In each of these, the key of a letter has a second `__`.
 QUEUES = [
     ("acme__prod/", "orders"),

@@ -28,6 +28,7 @@ async def run_until_empty(queue, *errors):
     return times
 
 
+@pytest.mark.slow
 @both_kinds
 @pytest.mark.parametrize("serial", [False, True])
 async def test_a_requested_delay_replaces_the_policy_once(local, autojump_clock, kind, serial):
@@ -37,6 +38,7 @@ async def test_a_requested_delay_replaces_the_policy_once(local, autojump_clock,
     assert await queue.dead_count() == 0
 
 
+@pytest.mark.slow
 async def test_a_requested_retry_counts_but_is_logged_as_no_error(local, autojump_clock, caplog):
     queue = local.queue("jobs", max_attempts=2)
     assert await run_until_empty(queue, RetryLater(2), RetryLater(60, "busy")) == [0, 2]
@@ -63,6 +65,7 @@ async def test_the_longest_delay_of_a_group_wins(local, autojump_clock, caplog):
     assert "KeyError" in caplog.text
 
 
+@pytest.mark.slow
 async def test_a_refused_dead_letter_does_not_revive_the_item(local, autojump_clock):
     async def make_space():
         await trio.sleep(6)

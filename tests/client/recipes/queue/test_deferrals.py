@@ -10,6 +10,7 @@ import trio
 from tests.client.recipes.queue.conftest import both_kinds, finish
 from trioetcd import RetryLater
 
+pytestmark = pytest.mark.slow
 THROTTLED = RetryLater(5, count_attempt=False)
 
 

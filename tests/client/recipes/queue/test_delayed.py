@@ -11,6 +11,7 @@ from trioetcd.client.recipes.queue import delayed
 from trioetcd.client.transport.endpoints import Endpoints
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("depth", [1, 8])
 async def test_delayed_priorities_cost_a_job_few_calls(local, autojump_clock, monkeypatch, depth):
     monkeypatch.setattr(delayed, "SPARE_KEYS", 2)
@@ -41,6 +42,7 @@ async def test_due_items_come_by_priority(autojump_clock, monkeypatch, seed, max
             await trio.sleep(100)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("waiting", range(3, 8))
 async def test_a_page_that_ends_within_due_items_skips_none(local, autojump_clock, waiting):
     queue = local.priority_queue("jobs")

@@ -9,6 +9,8 @@ from tests.client.conftest import cut_off
 from tests.client.recipes.queue.conftest import both_kinds, fail, finish
 from trioetcd import NoAnswer
 
+pytestmark = pytest.mark.slow
+
 
 @both_kinds
 @pytest.mark.parametrize("seconds", [0, 2])

@@ -11,6 +11,7 @@ from trioetcd.client.recipes.queue.protocol.keys import ATTEMPT, CLAIMS, Attempt
 from trioetcd.client.recipes.queue.protocol.settlement import KEPT_ERRORS
 from trioetcd.wire.errors import RequestTooLarge
 
+pytestmark = pytest.mark.slow
 both_orders = pytest.mark.parametrize("ordered", [False, True])
 
 

@@ -26,6 +26,7 @@ async def test_cancel_removes_an_item_wherever_it_waits(client, ordered):
     assert [kv.key for kv in await client.get_prefix("")] == [b"app/__jobs/00000"]
 
 
+@pytest.mark.slow
 async def test_cancel_leaves_running_finished_and_dead_items(local, autojump_clock):
     queue = local.queue("jobs", max_attempts=1)
     await queue.put("a", id="a", delay=1)

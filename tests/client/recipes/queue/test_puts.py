@@ -33,6 +33,7 @@ async def test_a_delayed_item_arrives_on_time_as_a_first_attempt(local, autojump
         assert trio.current_time() - began == pytest.approx(seconds, abs=0.05)
 
 
+@pytest.mark.slow
 @both_kinds
 async def test_an_id_is_in_use_exactly_while_its_item_is_queued(local, autojump_clock, kind):
     queue = getattr(local.namespace("app/"), kind)("jobs", max_attempts=2)
@@ -197,6 +198,7 @@ async def test_the_age_is_that_of_the_item_that_has_waited_longest(local, autoju
     assert (found.waiting, found.oldest_age, found.oldest_revision) == (1, None, written.revision)
 
 
+@pytest.mark.slow
 async def test_queues_are_listed_while_they_are_in_use(local, autojump_clock, monkeypatch):
     monkeypatch.setattr(status, "PAGE_KEYS", 2)
     await local.put("__other/key", "")

@@ -46,6 +46,7 @@ async def test_workers_finish_each_item_once_whatever_its_size_and_origin(client
     assert await client.count_prefix("") == 0
 
 
+@pytest.mark.slow
 @both_kinds
 async def test_a_worker_claims_only_what_it_can_start(local, autojump_clock, kind):
     queue, started = getattr(local, kind)("jobs"), []
@@ -108,6 +109,7 @@ async def test_more_jobs_than_fit_into_a_transaction_can_end_together(local, aut
     assert await queue.length() == 0
 
 
+@pytest.mark.slow
 async def test_short_jobs_cost_one_transaction_for_each_batch(local, autojump_clock):
     queue = local.queue("jobs")
     await fill(queue, range(160))
@@ -120,6 +122,7 @@ async def test_short_jobs_cost_one_transaction_for_each_batch(local, autojump_cl
     assert left.revision - before < 1.4 * 160 / 4
 
 
+@pytest.mark.slow
 async def test_looking_ahead_hides_no_urgent_item_and_holds_none_back(local, autojump_clock):
     queue, started = local.priority_queue("jobs"), []
 

@@ -110,6 +110,7 @@ async def open_leader(monkeypatch: pytest.MonkeyPatch) -> AsyncIterator[Leader]:
             yield leader
 
 
+@pytest.mark.slow
 async def test_a_batch_shares_one_confirmation_which_serves_no_later_call(
     monkeypatch, autojump_clock
 ):
@@ -128,6 +129,7 @@ async def test_a_batch_shares_one_confirmation_which_serves_no_later_call(
                 assert not any(connection.results for connection in waiting)
 
 
+@pytest.mark.slow
 async def test_a_batch_is_answered_before_its_first_connection_writes(autojump_clock):
     events = []
 
@@ -151,6 +153,7 @@ async def test_a_batch_is_answered_before_its_first_connection_writes(autojump_c
             events.clear()
 
 
+@pytest.mark.slow
 async def test_a_confirmation_serves_no_call_that_waits_for_its_flush(monkeypatch, autojump_clock):
     async with open_leader(monkeypatch) as leader:
         for request in GET, RENEW:
@@ -165,6 +168,7 @@ async def test_a_confirmation_serves_no_call_that_waits_for_its_flush(monkeypatc
             assert late.is_served
 
 
+@pytest.mark.slow
 async def test_each_connection_is_charged_for_its_own_reads(monkeypatch, autojump_clock):
     async with open_leader(monkeypatch) as leader:
         connections = one_batch(leader.node, LIST, 3)
@@ -174,6 +178,7 @@ async def test_each_connection_is_charged_for_its_own_reads(monkeypatch, autojum
             assert (client.calls, client.bytes) == (1, LIST[1].ByteSize() + len(one.results[0]))
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("wait", ["read index", "task"])
 async def test_a_resumed_call_needs_no_further_input_to_go_on(wait, monkeypatch, autojump_clock):
     async with open_leader(monkeypatch) as leader:
@@ -254,6 +259,7 @@ def slow_down_ranges(monkeypatch, clock, seconds: float) -> None:
     monkeypatch.setattr(Store, "cursor", slow_cursor)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(("share", "in_one_step"), [(0, 20), (0.3, 4)])
 async def test_reads_that_share_a_read_index_share_the_time_of_a_step(
     share, in_one_step, monkeypatch, autojump_clock

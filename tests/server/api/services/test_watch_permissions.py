@@ -130,6 +130,7 @@ async def test_permitted_watches_go_on_whatever_has_become_of_their_token(node, 
         assert await call.lines() == [CANCELED, "#1 +c=v@3"]
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("start", ["blocked", "behind", "future"])
 async def test_a_watch_that_is_not_synced_gets_no_later_change(node, start: str, autojump_clock):
     root = await log_in(node, "root")
@@ -198,6 +199,7 @@ class _Discarding:
     push = stop = note_denial = offer
 
 
+@pytest.mark.slow
 async def test_many_watches_are_checked_in_slices_and_none_gets_a_later_change(
     node, autojump_clock
 ):
