@@ -239,7 +239,7 @@ RAFT = [
         f"{CORE}/log.py",
         "return (term, index) >= (self.last_term, self.last_index)",
         "return term >= self.last_term",
-        "",  # it needs an election that the older log loses, which no single fault aims at
+        _focus("deposed-leader", members=5),  # a follower shares the uncommitted entries
     ),
     _bug(
         "elected-by-half",
