@@ -5,6 +5,9 @@
 
 import pytest
 
+from tests.sim.checks import auditor
+from tests.sim.checks.quorums import Quorums
+from tests.sim.checks.violations import UnsafeElection
 from tests.sim.faults import FAULTS
 from tests.sim.features import FEATURES
 from tests.sim.scenario import Scenario
@@ -36,6 +39,22 @@ def test_a_cluster_keeps_its_promises_under_faults(seed: int, seed_offset: int):
 def test_a_single_member_keeps_its_promises_when_it_loses_power(seed: int, seed_offset: int):
     scenario = Scenario(members=1, faults=("power-loss", "torn-write"), seconds=1.0, pause=0.2)
     assert simulate(seed + seed_offset, scenario).faults.total() > 0
+
+
+@pytest.mark.slow
+def test_a_run_does_not_continue_for_ever_after_a_finding(monkeypatch: pytest.MonkeyPatch):
+    steps = 0
+
+    def find_fault(quorums: Quorums, *_) -> None:
+        nonlocal steps
+        steps += 1
+        quorums._report(UnsafeElection("planted"))
+
+    monkeypatch.setattr(Quorums, "check_step", find_fault)
+    monkeypatch.setattr(auditor, "MAX_STEPS_AFTER_FINDING", 100)
+    with pytest.raises(UnsafeElection, match="planted"):
+        simulate(QUICK_SEED, Scenario(members=3, features=(), faults=("kill",)))
+    assert 50 < steps < 200
 
 
 @pytest.mark.slow

@@ -2,8 +2,11 @@
 
 from collections.abc import Iterator
 from contextlib import contextmanager
+from itertools import count
 from typing import Any
 from unittest.mock import patch
+
+import trio
 
 from tests.sim.checks.acknowledgements import Acknowledgements
 from tests.sim.checks.comparison import expecting_same_data
@@ -17,6 +20,10 @@ from tests.sim.cluster import Cluster
 from trioetcd.actors.raft.core.raft import Raft
 from trioetcd.actors.raft.core.ready import Ready
 from trioetcd.server.node.components import Components
+
+# A run continues after a finding, to show its consequences.  But members whose committed entries
+# differ can exchange messages so quickly that the simulated time hardly passes.
+MAX_STEPS_AFTER_FINDING = 50_000  # of Raft
 
 
 class Auditor:
@@ -46,7 +53,8 @@ class Auditor:
             applied(raft, index)
 
         with (
-            self._checking_steps(),
+            trio.CancelScope() as block,
+            self._checking_steps(block),
             expecting_same_data(self._note, self._has_altered_rows),
             patch.object(Raft, "applied", compare_and_continue),
             patch.object(Components, "__init__", build_and_compare),
@@ -56,11 +64,12 @@ class Auditor:
             raise self.finding
 
     @contextmanager
-    def _checking_steps(self) -> Iterator[None]:
+    def _checking_steps(self, block: trio.CancelScope) -> Iterator[None]:
         """Check all steps of raft in the block, except those with which a killed process ends."""
         rules, quorums = RaftRules(self._note), Quorums(self._note)
         checks = rules, quorums, LogMatching(self._note), Durability(self._note)
         ready, read_index = Raft.ready, Raft.read_index
+        steps_after_finding = count()
 
         def checked_ready(raft: Raft) -> Ready | None:
             result = ready(raft)
@@ -68,6 +77,8 @@ class Auditor:
                 if member.is_current:
                     for check in checks:
                         check.check_step(member, raft, result)
+            if self.finding is not None and next(steps_after_finding) == MAX_STEPS_AFTER_FINDING:
+                block.cancel()
             return result
 
         def noted_read_index(raft: Raft, now: float) -> int:
