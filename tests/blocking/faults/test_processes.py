@@ -66,6 +66,14 @@ def set_alarm(admin, action: str) -> None:
     admin.call("/etcdserverpb.Maintenance/Alarm", request, etcdserverpb.AlarmResponse)
 
 
+def take_down(server) -> None:
+    """A single member of Go's etcd can lose acknowledged writes if it is killed (issue 14370)."""
+    if server.kind == "trioetcd":
+        server.kill()
+    else:
+        server.stop()
+
+
 def test_all_recipes_recover_and_keep_their_guarantees(server, admin, tmp_path):
     with started(server.address, tmp_path / "a") as a, started(server.address, tmp_path / "b") as b:
         wait_for_progress(a, b)
@@ -74,11 +82,12 @@ def test_all_recipes_recover_and_keep_their_guarantees(server, admin, tmp_path):
         time.sleep(FAULT_SECONDS)
         wait_for_progress(b, recipes=OWN - {"double_barrier"})
         admin.compact(admin.put("other", "").revision, physical=True)
-        server.restart()  # so that the paused process cannot read on from its old streams
+        take_down(server)  # so that the paused process cannot read on from its old streams
+        server.start()
         a.process.send_signal(signal.SIGCONT)
         wait_for_progress(a, b)
 
-        server.kill()
+        take_down(server)
         time.sleep(FAULT_SECONDS)
         server.start()
         wait_for_progress(a, b)

@@ -3,6 +3,7 @@
 import pytest
 
 from tests.client.lifecycle.process import output_of
+from tests.polling import assert_in_time
 from tests.prerequisites import require_module
 
 pytestmark = pytest.mark.realtime
@@ -57,7 +58,12 @@ FREEZES = {
 @pytest.mark.parametrize("library", FREEZES)
 def test_timers_run_in_real_time_and_schedules_follow_the_frozen_date(library):
     require_module(library)
-    assert output_of("-c", FROZEN.format(library=library, freeze=FREEZES[library])) == "2000\n"
+    try:
+        printed = output_of("-c", FROZEN.format(library=library, freeze=FREEZES[library]))
+    except AssertionError as error:
+        printed = str(error)
+    assert_in_time("no server has renewed it" not in printed, printed)  # the TTLs are short
+    assert printed == "2000\n"
 
 
 FROZEN_NODE = """

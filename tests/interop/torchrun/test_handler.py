@@ -39,7 +39,10 @@ def meet(threads, handlers, *already_waiting):
     return infos
 
 
-def test_64_handlers_complete_a_rendezvous(tmp_path, create, threads):
+def test_64_handlers_complete_a_rendezvous(tmp_path, create, threads, rendezvous, monkeypatch):
+    # torch inspects the stack after each of thousands of conflicts, and here all share one core.
+    record = "construct_and_record_rdzv_event"
+    monkeypatch.setattr(rendezvous.dynamic_rendezvous, record, lambda *_, **__: None)
     with running("trioetcd", tmp_path) as server:
         handlers = list(threads.map(lambda _: create(server.address, (64, 64)), range(64)))
         infos = meet(threads, handlers)
