@@ -5,9 +5,9 @@ import shutil
 from contextlib import asynccontextmanager
 
 import pytest
-import trio
 
 from tests.cli.ctl.terminal import Terminal, say
+from tests.cli.tools.archive_files import archived
 from tests.free_port import free_port
 from trioetcd import NodeSettings, open_node
 
@@ -34,12 +34,8 @@ class Member:
         ):
             self._endpoint = f"--endpoints={node.client_urls[0]}"
             if has_backup:
-                await self.archived((await client.put("started", "")).revision)
+                await archived(self.archive, (await client.put("started", "")).revision)
             yield client
-
-    async def archived(self, revision: int) -> None:
-        while not any(self.archive.glob(f"*/*-r{revision}-*")):  # noqa: ASYNC110
-            await trio.sleep(0.05)
 
     async def ctl(self, *words: str) -> str:
         return await say(Terminal(None), self._endpoint, *words)
@@ -63,12 +59,12 @@ async def test_a_survivor_that_was_behind_reads_its_past_and_gets_lost_writes_ba
         kept = [(await client.put("app/kept", value)).revision for value in ("1", "2")]
         gone = [(await client.put("app/gone", "1")).revision]
         gone.append((await client.delete("app/gone")).revision)
-        await member.archived(gone[-1])
+        await archived(member.archive, gone[-1])
     shutil.copytree(member.data, tmp_path / "behind")
     async with member.running() as client:
         await client.put("app/kept", "lost")
         lost = (await client.put("app/gone", "lost")).revision
-        await member.archived(lost)
+        await archived(member.archive, lost)
     shutil.rmtree(member.data)
     (tmp_path / "behind").rename(member.data)
 
@@ -76,7 +72,7 @@ async def test_a_survivor_that_was_behind_reads_its_past_and_gets_lost_writes_ba
         await member.lose_quorum()
         async with member.running(force_new_cluster=True) as client:
             kept.append((await client.put("app/kept", "3")).revision)
-            await member.archived(kept[-1])
+            await archived(member.archive, kept[-1])
 
     async with member.running() as client:
         assert len(list(member.archive.iterdir())) == 1 + forces

@@ -11,6 +11,7 @@ import trio
 
 from tests.cli.ctl.terminal import URL, Terminal, open_terminal, say
 from tests.cli.ctl.users import ROOT, enable_users
+from tests.cli.tools.archive_files import archived
 from tests.cli.used_store.meter import Meter
 from tests.client.conftest import SERVERS, open_server
 from tests.polling import until
@@ -120,20 +121,16 @@ async def test_the_archive_knows_what_a_restart_and_a_compaction_have_lost(tmp_p
         data_dir=tmp_path / "data", backup_to=archive, bcrypt_cost=4, fsync=False
     )
 
-    async def archived(revision: int) -> None:
-        while not any((tmp_path / "archive").glob(f"*/*-r{revision}-*")):  # noqa: ASYNC110
-            await trio.sleep(0.05)
-
     async with open_node(settings, listen=["http://127.0.0.1:0"]) as node, node.client() as client:
         there = f"--endpoints={node.client_urls[0]}"
-        await archived(1)
+        await archived(tmp_path / "archive", 1)
         await enable_users(client, {"alice": ["app/"]})
         await say(terminal, there, ALICE, "put", "app/k", "1")
         await say(terminal, there, ROOT, "del", "app/k")
         await say(terminal, there, ROOT, "put", "app/k", "2")
         before = await who(terminal, there, ROOT)
         await say(terminal, there, ROOT, "compaction", "4", "--physical")
-        await archived(4)
+        await archived(tmp_path / "archive", 4)
     async with open_node(settings, listen=["http://127.0.0.1:0"]) as node:
         there = f"--endpoints={node.client_urls[0]}"
         await say(terminal, there, ALICE, "put", "app/k", "3")
