@@ -4,25 +4,49 @@ After a long outage the log does not reach back to the end of the archive.  The 
 which history to continue, since a second cluster may have the same ones; this file can.  While
 the backup fails, the file also says since when, so that a restart does not reset the lag.
 `backup restore` begins the file with the ancestor of the new cluster, for its first history.
-A forced member marks its histories as former ones: they hold its past, but must not be continued.
+A forced member marks its histories as former ones: they hold its past up to the force, but must
+not be continued.
 """
 
 import re
+from collections.abc import Iterable
 from typing import NamedTuple
 
 from trioetcd.actors.backup.chain import histories_in
-from trioetcd.actors.backup.layout import RESTORED_FROM, History, restored_from
+from trioetcd.actors.backup.layout import RESTORED_FROM, History, parse_history, restored_from
 from trioetcd.actors.wal.disk import Disk, read_file, write_file
 
 FILE_NAME = "backup-histories"  # one name a line; other lines are ignored
-_FAILING, _FORMER = "failing-since-", "former-"
+_FAILING = "failing-since-"
+_FORMER = re.compile(r"former-r([0-9]{1,19})-t([0-9]{1,11})-(.+)")
+
+
+class FormerHistory(NamedTuple):
+    """A history that the member has given up, when a force made its revision jump."""
+
+    history: History
+    revision: int  # the member's last one before the jump
+    unix_seconds: int  # the time of the force
+
+    @property
+    def name(self) -> str:
+        return f"former-r{self.revision}-t{self.unix_seconds}-{self.history.name}"
 
 
 class OwnHistories(NamedTuple):
     histories: frozenset[History] = frozenset()
-    former: frozenset[History] = frozenset()
+    former: frozenset[FormerHistory] = frozenset()
     failing_since: int | None = None  # Unix seconds
     ancestor: int | None = None  # see `Chain.ancestor`
+
+
+def former_histories_in(names: Iterable[str]) -> list[FormerHistory]:
+    """Other names are left out."""
+    return [
+        FormerHistory(history, int(found[1]), int(found[2]))
+        for found in map(_FORMER.fullmatch, names)
+        if found and (history := parse_history(found[3]))
+    ]
 
 
 def read_own_histories(disk: Disk, directory: str) -> OwnHistories:
@@ -34,7 +58,7 @@ def read_own_histories(disk: Disk, directory: str) -> OwnHistories:
     since, names = re.search(f"{_FAILING}([0-9]{{1,11}})", text), text.split()
     return OwnHistories(
         histories=frozenset(histories_in(names)),
-        former=frozenset(histories_in(re.findall(rf"{_FORMER}(\S+)", text))),
+        former=frozenset(former_histories_in(names)),
         failing_since=int(since[1]) if since else None,
         ancestor=restored_from(names),
     )
@@ -42,8 +66,7 @@ def read_own_histories(disk: Disk, directory: str) -> OwnHistories:
 
 def write_own_histories(disk: Disk, directory: str, notes: OwnHistories) -> None:
     """Blocks.  Raises OSError."""
-    names = [history.name for history in sorted(notes.histories)]
-    names += [_FORMER + history.name for history in sorted(notes.former)]
+    names = sorted(one.name for one in notes.histories | notes.former)
     if notes.failing_since is not None:
         names.append(f"{_FAILING}{notes.failing_since}")
     if notes.ancestor is not None:

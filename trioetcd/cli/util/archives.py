@@ -22,9 +22,9 @@ from trioetcd.cli.util.messages.archive import (
     shown_position,
     summary,
 )
-from trioetcd.server.offline.archive.histories import predecessors, select_history
+from trioetcd.server.offline.archive.histories import past_of, select_history
 from trioetcd.server.offline.archive.points import check_clock
-from trioetcd.server.offline.archive.request import Point, RunningCluster, Time, WantedHistory
+from trioetcd.server.offline.archive.request import Point, RunningCluster, Time
 from trioetcd.server.offline.archive.restored import ArchivedKeys, Restored, restored_at
 from trioetcd.server.offline.archive.versions import ArchivedVersion, versions_of
 from trioetcd.server.offline.progress import Progress, no_progress
@@ -61,7 +61,8 @@ def restored(request: PointRequest, note: Note, progress: Progress) -> Iterator[
         if isinstance(request.moment, Ago):
             waiting = "waiting for the backup's next file, to check this machine's clock"
             check_clock(archive, chains, request.members_agree, partial(note, waiting))
-        chain = _selected(chains, request.history or request.cluster, point, note)
+        chain = select_history(chains, request.history or request.cluster, point)
+        _note_choice(note, chain, chains)
         if archive.key_of(chain.history) is None and archive.key is not None:
             note(f"timeline {chain.history.id} is not encrypted; the key file is not used")
         with restored_at(archive, chain, chains, point, progress, note_wait) as found:
@@ -85,9 +86,10 @@ def archived_versions(
     with unwinding_on_signals(), explained():
         archive = open_archive(url, key_file, note)
         chains = archive.chains(skip_newer=isinstance(history, str))
-        chain = _selected(chains, history, None, note)
-        earlier = [] if isinstance(history, str) else predecessors(chains, history, chain)
-        return versions_of(archive, [*earlier, chain], key, partial(_note_stretch, note))
+        pasts = past_of(chains, history)
+        for past in pasts:
+            _note_choice(note, past.chain, chains)
+        return versions_of(archive, pasts, key, partial(_note_stretch, note))
 
 
 def _point(moment: Moment) -> Point:
@@ -101,11 +103,9 @@ def _point(moment: Moment) -> Point:
     return Time(unix_seconds, is_relative=isinstance(moment, Ago))
 
 
-def _selected(chains: list[Chain], wanted: WantedHistory, point: Point, note: Note) -> Chain:
-    chain = select_history(chains, wanted, point)
+def _note_choice(note: Note, chain: Chain, chains: list[Chain]) -> None:
     if len(chains) > 1:
         note(f"using timeline {summary(chain)}, one of {len(chains)}; see --history")
-    return chain
 
 
 def _note_stretch(note: Note, chain: Chain, stretch: Stretch) -> None:

@@ -8,7 +8,7 @@ The force ends the log with a *note*, an uncommitted entry without effect.  Ever
 the note there continues with these steps, whatever its flags:
 
 1. It applies the entries before the note, and saves the result as a snapshot file.
-2. It drops those entries, and forgets which histories of the backup were its own.
+2. It drops those entries, and gives up its histories of the backup.
 3. It commits the jump, together with the note's index.  So the revision jumps only once.
 4. It drops the note.  A database without the jump then ends before the log begins.
 
@@ -24,7 +24,11 @@ from random import Random
 
 from trioetcd.actors.apply.v2_request import UnknownEntry
 from trioetcd.actors.backend.buckets import META
-from trioetcd.actors.backup.own_histories import read_own_histories, write_own_histories
+from trioetcd.actors.backup.own_histories import (
+    FormerHistory,
+    read_own_histories,
+    write_own_histories,
+)
 from trioetcd.actors.bolt.snapshot_file import SnapshotRefused, file_pieces
 from trioetcd.actors.cluster.origin import Origin, digest
 from trioetcd.actors.mvcc.revision_jump import snapshot_jump
@@ -84,7 +88,7 @@ def _jump(storage: Storage, settings: NodeSettings, unix_seconds: float, log: Lo
     rows = bumped_rows(revision, amount)
     _save_state(storage, settings, log.bind(revision=revision))
     _begin_log(storage, [note], log)
-    _give_up_histories(storage)
+    _give_up_histories(storage, revision, int(unix_seconds))
     for name, value in rows:
         offline.rows.put(META, name, value)
     offline.apply([note])
@@ -147,10 +151,12 @@ def _begin_log(storage: Storage, entries: list[Entry], log: Log) -> None:
         log.info("purged", file=segment.name)
 
 
-def _give_up_histories(storage: Storage) -> None:
+def _give_up_histories(storage: Storage, revision: int, unix_seconds: int) -> None:
     """The leader would continue its own history of the backup with a gap, and begin no new one."""
     disk, wal = storage.disk, storage.paths.wal
     notes = read_own_histories(disk, wal)
     if notes.histories:
-        former = notes.former | notes.histories
+        former = notes.former | {
+            FormerHistory(history, revision, unix_seconds) for history in notes.histories
+        }
         write_own_histories(disk, wal, notes._replace(histories=frozenset(), former=former))

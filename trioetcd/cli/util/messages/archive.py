@@ -50,8 +50,8 @@ def _describe_selection(error: BackupError) -> str | None:
             return f"there is no timeline {name!r}; the archive contains:{_listed(chains)}"
         case errors.ForeignArchive(cluster_id, chains, has_same_id):
             what = (
-                "none of the members that were contacted has written or read this archive, so it "
-                "may belong to another cluster with the same id"
+                "none of the members that were contacted recognizes a timeline of this archive, "
+                "so it may belong to another cluster with the same id"
                 if has_same_id
                 else f"the archive belongs to another cluster (this cluster is {cluster_id:x})"
             )

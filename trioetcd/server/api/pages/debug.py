@@ -21,6 +21,7 @@ from urllib.parse import parse_qs
 import trio
 
 from trioetcd.actors.backup.layout import History
+from trioetcd.actors.backup.own_histories import FormerHistory
 from trioetcd.actors.kernel import Executor
 from trioetcd.actors.lease.ended import EndedLeases
 from trioetcd.actors.mvcc.revision_times import AmbiguousTime, RevisionTimes, UnknownTime
@@ -128,7 +129,7 @@ class RevisionsPage:
 
 
 class BackupHistoriesPage:
-    def __init__(self, histories: Callable[[], Iterable[History]]) -> None:
+    def __init__(self, histories: Callable[[], Iterable[History | FormerHistory]]) -> None:
         self._histories = histories
 
     async def __call__(self, request: HTTPRequest) -> HTTPResponse:

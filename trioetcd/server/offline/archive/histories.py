@@ -1,12 +1,22 @@
 """Selects the history of a backup archive that a caller means, or refuses to guess."""
 
+import math
 from itertools import pairwise
+from typing import NamedTuple
 
 from trioetcd.actors.backup.chain import MAX_COVERAGE_INTERVAL, Chain
+from trioetcd.actors.backup.own_histories import former_histories_in
 from trioetcd.actors.mvcc.revision_times import AGREE_SECONDS
 from trioetcd.server.offline.archive.clocks import covered_until, time_of
 from trioetcd.server.offline.archive.errors import ForeignArchive, NoSuchHistory, SeveralClusters
 from trioetcd.server.offline.archive.request import Point, RunningCluster, WantedHistory
+
+
+class Past(NamedTuple):
+    """A history, and how far it is a cluster's past.  The survivor of a force may lack its end."""
+
+    chain: Chain
+    last_revision: float = math.inf
 
 
 def select_history(chains: list[Chain], wanted: WantedHistory, point: Point) -> Chain:
@@ -20,11 +30,18 @@ def select_history(chains: list[Chain], wanted: WantedHistory, point: Point) -> 
     return _history_with(point, chains if wanted is None else _histories_of(wanted, chains))
 
 
-def predecessors(chains: list[Chain], cluster: RunningCluster, chain: Chain) -> list[Chain]:
-    """A cluster's histories before its selected one that have the same key, the oldest first."""
-    own = _histories_of(cluster, chains)
-    earlier = own[: own.index(chain)]
-    return [one for one in earlier if one.snapshots and one.history.key_id == chain.history.key_id]
+def past_of(chains: list[Chain], wanted: str | RunningCluster) -> list[Past]:
+    """A named history, or a cluster's own ones with the key of its latest; the oldest first.
+
+    Raises like `select_history`.
+    """
+    latest = select_history(chains, wanted, None)
+    if isinstance(wanted, str):
+        return [Past(latest)]
+    own, key_id = _histories_of(wanted, chains), latest.history.key_id
+    earlier = [one for one in own[:-1] if one.snapshots and one.history.key_id == key_id]
+    ends = {former.history: former.revision for former in former_histories_in(wanted.histories)}
+    return [Past(one, ends.get(one.history, math.inf)) for one in (*earlier, latest)]
 
 
 def named_history(chains: list[Chain], name: str) -> Chain:
@@ -38,9 +55,18 @@ def named_history(chains: list[Chain], name: str) -> Chain:
 def _histories_of(cluster: RunningCluster, chains: list[Chain]) -> list[Chain]:
     """The histories that are known to be a cluster's; ids alone can be the same in another one."""
     with_id = [chain for chain in chains if chain.history.cluster_id == cluster.id]
-    if own := [chain for chain in with_id if chain.history.name in cluster.histories]:
+    if own := [chain for chain in with_id if _is_own(chain, cluster)]:
         return own
     raise ForeignArchive(cluster.id, chains, has_same_id=bool(with_id))
+
+
+def _is_own(chain: Chain, cluster: RunningCluster) -> bool:
+    """A former history that went on after the force is the original's, and the cluster a clone."""
+    return chain.history.name in cluster.histories or any(
+        former.history == chain.history
+        and covered_until(chain, chain.head) <= former.unix_seconds + AGREE_SECONDS
+        for former in former_histories_in(cluster.histories)
+    )
 
 
 def _history_with(point: Point, chains: list[Chain]) -> Chain:

@@ -8,7 +8,7 @@ class RunningCluster(NamedTuple):
     """The cluster to which a command will write what it reads from an archive."""
 
     id: int
-    histories: set[str]  # the names of those that its members have found in their logs
+    histories: set[str]  # the names that its members have noted; see `own_histories.py`
 
 
 type WantedHistory = str | RunningCluster | None

@@ -17,6 +17,7 @@ from trioetcd.actors.backup.time_search import TimeSearch
 from trioetcd.actors.mvcc.ranges import NO_LIMIT
 from trioetcd.actors.mvcc.row_reads import read_row
 from trioetcd.actors.mvcc.rows import parse_row
+from trioetcd.server.offline.archive.histories import Past
 from trioetcd.server.offline.archive.replay import Replay, open_replay
 from trioetcd.server.offline.progress import no_progress
 from trioetcd.wire.pb import mvccpb
@@ -30,33 +31,18 @@ class ArchivedVersion(NamedTuple):
 
 
 def versions_of(
-    archive: Archive, chains: list[Chain], key: bytes, on_stretch: Callable[[Chain, Stretch], None]
+    archive: Archive, pasts: list[Past], key: bytes, on_stretch: Callable[[Chain, Stretch], None]
 ) -> list[ArchivedVersion]:
     """The key's versions in histories that have succeeded each other, the oldest first.
 
     `on_stretch` is called before each stretch that is read.  Raises BackupError.
     """
     found: list[ArchivedVersion] = []
-    for chain in chains:
-        later = _versions_in(archive, chain, key, partial(on_stretch, chain))
-        found = _joined(found, later, chain.start.revision)
+    for chain, last in pasts:
+        known = found[-1].kv.mod_revision if found else 0
+        versions = _versions_in(archive, chain, key, partial(on_stretch, chain))
+        found += [one for one in versions if known < one.kv.mod_revision <= last]
     return found
-
-
-def _joined(
-    earlier: list[ArchivedVersion], later: list[ArchivedVersion], start: int
-) -> list[ArchivedVersion]:
-    """Leave out the earlier versions that a history which begins at revision `start` has lost.
-
-    It has inherited either a version of the key, or the key's absence since a deletion.
-    """
-    if later and later[0].kv.mod_revision <= start:
-        inherited = later[0].kv.mod_revision
-    else:
-        inherited = max((one.kv.mod_revision for one in earlier if one.is_delete), default=0)
-    kept = [one for one in earlier if one.kv.mod_revision <= inherited]
-    last = kept[-1].kv.mod_revision if kept else 0
-    return kept + [one for one in later if one.kv.mod_revision > last]
 
 
 def _versions_in(
