@@ -254,6 +254,25 @@ async def test_a_limit_gives_the_newest_versions(seed, is_reliable, monkeypatch,
                 assert within == [one for one in revisions if first <= one <= last][-limit:]
 
 
+@pytest.mark.parametrize("limit", ["0", "5"])
+async def test_the_version_that_a_compaction_has_kept_obeys_the_first_revision(limit):
+    async with open_terminal() as terminal, terminal.client() as client:
+        kept = (await client.put("k", "old")).revision
+        for _ in range(3):
+            compacted = (await client.put("other", "v")).revision
+        await client.compact(compacted, physical=True)
+        later = (await client.put("k", "new")).revision
+
+        for first, expected in (
+            (kept - 1, [kept, later]),
+            (kept, [kept, later]),
+            (kept + 1, [later]),
+        ):
+            flags = f"--from-rev={first}", f"--limit={limit}", "-w", "json"
+            found = json.loads(await say(terminal, "history", "k", *flags))
+            assert [one["revision"] for one in found] == expected
+
+
 @pytest.mark.parametrize("line", ["history k --from-rev=3", "export k --since=2"])
 async def test_a_quiet_watch_that_lacks_changes_is_not_taken_for_complete(
     line, monkeypatch, autojump_clock

@@ -120,7 +120,9 @@ class KeyHistory:
         if readable == start:
             return _Span([], start, end)
         kv = await self._at(readable)
-        kept = [Version(kv.mod_revision, kv, False)] if kv and kv.mod_revision <= end else []
+        kept = (
+            [Version(kv.mod_revision, kv, False)] if kv and start <= kv.mod_revision <= end else []
+        )
         return _Span(kept, readable + 1, end)
 
     async def _replayed(self, start: int, end: int) -> AsyncIterator[Version]:
