@@ -516,8 +516,10 @@ async def test_the_first_moment_of_a_restored_cluster_is_restored(run, world, re
     new = world.archive.chains()[-1]
     times = next(world.archive.headers(new.history, new.logs_and_gaps[0])).times
     moment = datetime.fromtimestamp(times.taken + times.settings[-1].offset - 1e-5, UTC)
-    assert restore(f"--at={moment.isoformat()}") in (first, first + 1)
+    # Before the put, `snapshot status` shows the last change of a key, as etcdutl does.
+    assert restore(f"--at={moment.isoformat()}") in (LAST, first + 1)
     assert "the previous timeline is" in restore(f"--at={format_time(new.start.time - 9)}")
+    assert "the previous timeline is" in restore(f"--history={new.history.id}", "--revision=2")
     assert run("backup", "verify", world.directory, "--max-age=1h").status == 0
 
 

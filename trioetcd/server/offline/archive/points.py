@@ -57,7 +57,9 @@ def locate(
     """
     if isinstance(point, Time):
         return _TimeLookup(archive, chain, chains, point).run(on_wait)
-    return _latest(archive, chain) if point is None else _at_revision(archive, chain, point)
+    if point is None:
+        return _latest(archive, chain)
+    return _at_revision(archive, chain, chains, point)
 
 
 def _latest(archive: Archive, chain: Chain) -> Located:
@@ -69,7 +71,7 @@ def _latest(archive: Archive, chain: Chain) -> Located:
     return Located(chain, last, Target(chain.head.index))
 
 
-def _at_revision(archive: Archive, chain: Chain, revision: int) -> Located:
+def _at_revision(archive: Archive, chain: Chain, chains: list[Chain], revision: int) -> Located:
     if revision > chain.head.revision:
         raise RevisionAfterEnd(revision, chain)
     later = [stretch for stretch in chain.stretches if revision <= stretch.end.revision]
@@ -79,7 +81,16 @@ def _at_revision(archive: Archive, chain: Chain, revision: int) -> Located:
             index = next(end.index for end in ends if end.revision >= revision)
             return Located(chain, stretch, Target(index, revision))
     is_within = later[0].start.revision <= revision
-    raise _unavailable(archive, chain, later[0], revision, is_within=is_within)
+    previous, _ = _neighbours(chain, chains)
+    if previous and not previous.start.revision <= revision <= previous.head.revision:
+        previous = None
+    raise _unavailable(archive, chain, later[0], revision, is_within=is_within, previous=previous)
+
+
+def _neighbours(chain: Chain, chains: list[Chain]) -> tuple[Chain | None, Chain | None]:
+    """The archive's histories before and after one of them."""
+    place = [one.history for one in chains].index(chain.history)
+    return chains[place - 1] if place else None, next(iter(chains[place + 1 :]), None)
 
 
 def _unavailable(
@@ -196,10 +207,10 @@ class _TimeLookup:
                 reached = bad.file.start if is_reached else chain.last_point_before(stretch)
                 return Broken(bad, chain, reached)
         stretch = self._stretch_to(last)
-        place = [one.history for one in self.chains].index(chain.history)
+        previous, following = _neighbours(chain, self.chains)
         if not stretch.snapshots or first < stretch.snapshots[0].end.index or before is None:
             is_within = stretch.start.index <= first
-            previous = self.chains[place - 1] if before is None and place else None
+            previous = previous if before is None else None
             return _unavailable(
                 archive, chain, stretch, self.point, is_within=is_within, previous=previous
             )
@@ -207,7 +218,7 @@ class _TimeLookup:
             return UnrecordedTime(self.point, before, after)
         if chain.lost_end is not None:
             return Broken(BadFile(archive, chain.history, chain.lost_end), chain, chain.head)
-        return TimeAfterEnd(self.point, before, next(iter(self.chains[place + 1 :]), None))
+        return TimeAfterEnd(self.point, before, following)
 
 
 def _may_be_covered_soon(bounds: Bounds) -> bool:
