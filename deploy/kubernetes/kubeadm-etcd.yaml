@@ -18,7 +18,7 @@ spec:
     seccompProfile: {type: RuntimeDefault}
   containers:
     - name: etcd
-      image: trioetcd:0.12.0
+      image: trioetcd:0.13.0
       command:
         - etcd
         - --name=control-1

@@ -63,7 +63,7 @@ spec:
                   matchLabels: {app: etcd}
       containers:
         - name: etcd
-          image: trioetcd:0.12.0
+          image: trioetcd:0.13.0
           env:
             - name: POD
               valueFrom:

@@ -2,6 +2,6 @@ apiVersion: v2
 name: trioetcd
 description: An etcd v3 cluster with mutual TLS between its members, and a root password from the first start
 type: application
-version: 0.12.0
-appVersion: 0.12.0
+version: 0.13.0
+appVersion: 0.13.0
 keywords: [etcd, key-value, raft]
