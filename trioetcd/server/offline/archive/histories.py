@@ -61,7 +61,10 @@ def _histories_of(cluster: RunningCluster, chains: list[Chain]) -> list[Chain]:
 
 
 def _is_own(chain: Chain, cluster: RunningCluster) -> bool:
-    """A former history that went on after the force is the original's, and the cluster a clone."""
+    """A former history counts only if it ends by the time of the force.
+
+    Otherwise the forced member was a copy, and the original cluster has continued the history.
+    """
     return chain.history.name in cluster.histories or any(
         former.history == chain.history
         and covered_until(chain, chain.head) <= former.unix_seconds + AGREE_SECONDS
