@@ -66,6 +66,9 @@ class Members(Protocol):
 
     version: str  # of the cluster; empty before the first decision
 
+    @property
+    def has_history(self) -> bool: ...
+
     def update_attributes(self, member_id: int, name: str, client_urls: list[str]) -> None: ...
 
     def set_version(self, version: str) -> None: ...
@@ -107,6 +110,7 @@ class Applier:
                 "range": self._range,
                 "delete_range": self._delete_range,
                 "compaction": self._compaction,
+                "revision_jump": self._revision_jump,
                 "lease_grant": self._lease_grant,
                 "lease_revoke": self._lease_revoke,
                 "lease_checkpoint": self._lease_checkpoint,
@@ -278,6 +282,16 @@ class Applier:
         answer = self.store.apply_compaction(etcdserverpb.CompactionRequest.FromString(payload))
         self.authors.compact(self.store.compact_revision)
         return answer
+
+    def is_jump_due(self, restored: int) -> bool:
+        """Whether a cluster restored at this revision has neither jumped since, nor served."""
+        return self.store.compact_revision == restored and not self.members.has_history
+
+    def _revision_jump(self, payload: bytes) -> Answer:
+        jump = etcdserverpb.RevisionJump.FromString(payload)
+        if self.is_jump_due(jump.restored) and jump.revision > self.store.revision:
+            self.store.jump_to(jump.revision)
+        return self.store.revision, b""
 
     def _lease_grant(self, payload: bytes) -> Answer:
         self._refuse_write(grows=True)

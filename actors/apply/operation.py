@@ -171,9 +171,15 @@ def _locate_any(data: bytes) -> tuple[int, int, int]:
     raise Malformed("no request")
 
 
-_QUOTA_TAGS = (tag_of("quota_set"), tag_of("quota_remove"))
+_JUMP_TAG = tag_of("revision_jump")
+_OWN_TAGS = (tag_of("quota_set"), tag_of("quota_remove"), _JUMP_TAG)
 
 
-def change_quotas(entries: Iterable[Entry]) -> bool:
-    """Whether an entry sets or removes a quota, which etcd cannot apply."""
-    return any(entry.data.startswith(_QUOTA_TAGS) for entry in entries)
+def are_beyond_etcd(entries: Iterable[Entry]) -> bool:
+    """Whether an entry has a request that only trioetcd can apply."""
+    return any(entry.data.startswith(_OWN_TAGS) for entry in entries)
+
+
+def have_jump(entries: Iterable[Entry]) -> bool:
+    """Whether an entry makes the revision jump."""
+    return any(entry.data.startswith(_JUMP_TAG) for entry in entries)

@@ -11,6 +11,7 @@ caller's format.  A request that needs a later format is refused until all membe
     2  what Go's etcd has
     3  quotas per prefix
     4  replicas
+    5  the jump of the revision on which restored members agree
 
 Pure.
 Source: etcd server/etcdserver/version/monitor.go, downgrade.go.
@@ -146,7 +147,8 @@ FIRST_FORMAT = 1
 ETCD_FORMAT = 2
 QUOTAS = 3
 REPLICAS = 4
-FORMAT = 4  # the format of this release
+JUMPS = 5
+FORMAT = 5  # the format of this release
 MIN_PEER_FORMAT = 4  # a trioetcd member with an earlier format is refused
 
 

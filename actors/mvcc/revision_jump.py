@@ -4,9 +4,11 @@ Clients remember revisions, as the positions of watches and as fencing tokens.  
 therefore begins above all revisions of the old cluster, and above those of any earlier restore,
 which may have served clients without leaving a trace.  Only the time can order such restores.
 
-Members that restore a snapshot separately share no time, and former voters that start again do not
-jump at all.  Their cluster can only recognize the revisions of a higher jump, when clients bring
-them.
+Members that are restored separately share no time.  They jump by a fixed amount first, and their
+leader adds the rest through the log (`trioetcd/server/node/agreed_jump.py`).
+
+Former voters that start again do not jump at all, and an operator may choose a lower jump.  Such a
+cluster can only recognize the revisions of a higher jump, when clients bring them.
 """
 
 BUMP = 1_000_000_000  # revisions: more than a cluster makes after the point that is restored
@@ -19,20 +21,23 @@ def revision_by_clock(unix_seconds: float) -> int:
     return int((unix_seconds - CLOCK_START) * REVISIONS_PER_SECOND)
 
 
+def jump_by_clock(revision: int, unix_seconds: float) -> int:
+    """The jump to the clock's revision, plus whole BUMPs if that is below `revision`.
+
+    No jump at all would give each restore of such a snapshot the same revisions.  For example, if
+    the clock's revision is 5 above `revision`, the jump is 5.  If it is 5 below, the jump is
+    BUMP - 5, which grows with the time too.
+    """
+    by_clock = revision_by_clock(unix_seconds) - revision
+    return max(by_clock, by_clock % BUMP)
+
+
 def snapshot_jump(revision: int, members: int, unix_seconds: float) -> int:
     """The default jump from a snapshot at `revision`, which is at least BUMP.
 
-    Several members restore separately and must agree, so their jump cannot depend on the time.  A
-    single member begins at the clock's revision, plus whole BUMPs if that is too close.  A fixed
-    minimum would give each restore of such a snapshot the same revisions.
-
-    For example, if the clock's revision is 5 above the snapshot's, the jump is BUMP + 5.  If it is
-    5 below, the jump is 2 * BUMP - 5.  Both end a whole number of BUMPs above the clock's revision.
+    Several members leave the part that depends on the time to their leader.
     """
-    if members > 1:
-        return BUMP
-    by_clock = revision_by_clock(unix_seconds) - revision
-    return max(by_clock, BUMP + by_clock % BUMP)
+    return BUMP if members > 1 else BUMP + jump_by_clock(revision + BUMP, unix_seconds)
 
 
 def is_abandoned(wanted: int, revision: int) -> bool:

@@ -27,7 +27,12 @@ from itertools import batched
 from typing import NamedTuple, Protocol
 
 from trioetcd.actors.backend.backend import Backend
-from trioetcd.actors.backend.buckets import FINISHED_COMPACTION, META, SCHEDULED_COMPACTION
+from trioetcd.actors.backend.buckets import (
+    BUMPED_REVISION,
+    FINISHED_COMPACTION,
+    META,
+    SCHEDULED_COMPACTION,
+)
 from trioetcd.actors.mvcc.change_feed import (
     ChangeFeed,
     Event,
@@ -204,6 +209,13 @@ class Store:
         self.compact_revision = request.revision
         self.backend.put(META, SCHEDULED_COMPACTION, row_key(request.revision, 0))
         return self.revision, b""
+
+    def jump_to(self, revision: int) -> None:
+        """Continue at a later revision, which has no change, and compact all before it."""
+        self.revision = revision
+        self.index.sizes.begin_at(revision + 1)
+        self.backend.put(META, BUMPED_REVISION, row_key(revision, 0))
+        self.apply_compaction(etcdserverpb.CompactionRequest(revision=revision))
 
     @property
     def is_compaction_due(self) -> bool:

@@ -2607,6 +2607,7 @@ class InternalRaftRequest(_message.Message):
     DOWNGRADE_INFO_SET_FIELD_NUMBER: _builtins.int
     QUOTA_SET_FIELD_NUMBER: _builtins.int
     QUOTA_REMOVE_FIELD_NUMBER: _builtins.int
+    REVISION_JUMP_FIELD_NUMBER: _builtins.int
     ID: _builtins.int
     @_builtins.property
     def header(self) -> Global___RequestHeader: ...
@@ -2676,6 +2677,8 @@ class InternalRaftRequest(_message.Message):
 
     @_builtins.property
     def quota_remove(self) -> _quotapb.RemoveRequest: ...
+    @_builtins.property
+    def revision_jump(self) -> Global___RevisionJump: ...
     def __init__(
         self,
         *,
@@ -2713,14 +2716,40 @@ class InternalRaftRequest(_message.Message):
         downgrade_info_set: _membershippb.DowngradeInfoSetRequest | None = ...,
         quota_set: _quotapb.SetRequest | None = ...,
         quota_remove: _quotapb.RemoveRequest | None = ...,
+        revision_jump: Global___RevisionJump | None = ...,
     ) -> None: ...
-    _HasFieldArgType: _TypeAlias = _typing.Literal["alarm", b"alarm", "auth_disable", b"auth_disable", "auth_enable", b"auth_enable", "auth_role_add", b"auth_role_add", "auth_role_delete", b"auth_role_delete", "auth_role_get", b"auth_role_get", "auth_role_grant_permission", b"auth_role_grant_permission", "auth_role_list", b"auth_role_list", "auth_role_revoke_permission", b"auth_role_revoke_permission", "auth_status", b"auth_status", "auth_user_add", b"auth_user_add", "auth_user_change_password", b"auth_user_change_password", "auth_user_delete", b"auth_user_delete", "auth_user_get", b"auth_user_get", "auth_user_grant_role", b"auth_user_grant_role", "auth_user_list", b"auth_user_list", "auth_user_revoke_role", b"auth_user_revoke_role", "authenticate", b"authenticate", "cluster_member_attr_set", b"cluster_member_attr_set", "cluster_version_set", b"cluster_version_set", "compaction", b"compaction", "delete_range", b"delete_range", "downgrade_info_set", b"downgrade_info_set", "header", b"header", "lease_checkpoint", b"lease_checkpoint", "lease_grant", b"lease_grant", "lease_revoke", b"lease_revoke", "put", b"put", "quota_remove", b"quota_remove", "quota_set", b"quota_set", "range", b"range", "txn", b"txn", "v2", b"v2"]  # noqa: Y015
+    _HasFieldArgType: _TypeAlias = _typing.Literal["alarm", b"alarm", "auth_disable", b"auth_disable", "auth_enable", b"auth_enable", "auth_role_add", b"auth_role_add", "auth_role_delete", b"auth_role_delete", "auth_role_get", b"auth_role_get", "auth_role_grant_permission", b"auth_role_grant_permission", "auth_role_list", b"auth_role_list", "auth_role_revoke_permission", b"auth_role_revoke_permission", "auth_status", b"auth_status", "auth_user_add", b"auth_user_add", "auth_user_change_password", b"auth_user_change_password", "auth_user_delete", b"auth_user_delete", "auth_user_get", b"auth_user_get", "auth_user_grant_role", b"auth_user_grant_role", "auth_user_list", b"auth_user_list", "auth_user_revoke_role", b"auth_user_revoke_role", "authenticate", b"authenticate", "cluster_member_attr_set", b"cluster_member_attr_set", "cluster_version_set", b"cluster_version_set", "compaction", b"compaction", "delete_range", b"delete_range", "downgrade_info_set", b"downgrade_info_set", "header", b"header", "lease_checkpoint", b"lease_checkpoint", "lease_grant", b"lease_grant", "lease_revoke", b"lease_revoke", "put", b"put", "quota_remove", b"quota_remove", "quota_set", b"quota_set", "range", b"range", "revision_jump", b"revision_jump", "txn", b"txn", "v2", b"v2"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["ID", b"ID", "alarm", b"alarm", "auth_disable", b"auth_disable", "auth_enable", b"auth_enable", "auth_role_add", b"auth_role_add", "auth_role_delete", b"auth_role_delete", "auth_role_get", b"auth_role_get", "auth_role_grant_permission", b"auth_role_grant_permission", "auth_role_list", b"auth_role_list", "auth_role_revoke_permission", b"auth_role_revoke_permission", "auth_status", b"auth_status", "auth_user_add", b"auth_user_add", "auth_user_change_password", b"auth_user_change_password", "auth_user_delete", b"auth_user_delete", "auth_user_get", b"auth_user_get", "auth_user_grant_role", b"auth_user_grant_role", "auth_user_list", b"auth_user_list", "auth_user_revoke_role", b"auth_user_revoke_role", "authenticate", b"authenticate", "cluster_member_attr_set", b"cluster_member_attr_set", "cluster_version_set", b"cluster_version_set", "compaction", b"compaction", "delete_range", b"delete_range", "downgrade_info_set", b"downgrade_info_set", "header", b"header", "lease_checkpoint", b"lease_checkpoint", "lease_grant", b"lease_grant", "lease_revoke", b"lease_revoke", "put", b"put", "quota_remove", b"quota_remove", "quota_set", b"quota_set", "range", b"range", "txn", b"txn", "v2", b"v2"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["ID", b"ID", "alarm", b"alarm", "auth_disable", b"auth_disable", "auth_enable", b"auth_enable", "auth_role_add", b"auth_role_add", "auth_role_delete", b"auth_role_delete", "auth_role_get", b"auth_role_get", "auth_role_grant_permission", b"auth_role_grant_permission", "auth_role_list", b"auth_role_list", "auth_role_revoke_permission", b"auth_role_revoke_permission", "auth_status", b"auth_status", "auth_user_add", b"auth_user_add", "auth_user_change_password", b"auth_user_change_password", "auth_user_delete", b"auth_user_delete", "auth_user_get", b"auth_user_get", "auth_user_grant_role", b"auth_user_grant_role", "auth_user_list", b"auth_user_list", "auth_user_revoke_role", b"auth_user_revoke_role", "authenticate", b"authenticate", "cluster_member_attr_set", b"cluster_member_attr_set", "cluster_version_set", b"cluster_version_set", "compaction", b"compaction", "delete_range", b"delete_range", "downgrade_info_set", b"downgrade_info_set", "header", b"header", "lease_checkpoint", b"lease_checkpoint", "lease_grant", b"lease_grant", "lease_revoke", b"lease_revoke", "put", b"put", "quota_remove", b"quota_remove", "quota_set", b"quota_set", "range", b"range", "revision_jump", b"revision_jump", "txn", b"txn", "v2", b"v2"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
 Global___InternalRaftRequest: _TypeAlias = InternalRaftRequest  # noqa: Y015
+
+@_typing.final
+class RevisionJump(_message.Message):
+    """Of trioetcd alone: members that were restored separately agree on their first revision."""
+
+    DESCRIPTOR: _descriptor.Descriptor
+
+    RESTORED_FIELD_NUMBER: _builtins.int
+    REVISION_FIELD_NUMBER: _builtins.int
+    restored: _builtins.int
+    """the revision at which their restore has ended"""
+    revision: _builtins.int
+    def __init__(
+        self,
+        *,
+        restored: _builtins.int = ...,
+        revision: _builtins.int = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["restored", b"restored", "revision", b"revision"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___RevisionJump: _TypeAlias = RevisionJump  # noqa: Y015
 
 @_typing.final
 class Request(_message.Message):

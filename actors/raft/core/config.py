@@ -60,6 +60,9 @@ class Config:
     # Whether this follower must not replay the entries that have added replicas, as etcd must not:
     # it would reject them as too many learners. It gets a snapshot that includes them instead.
     skips_history: Callable[[NodeID], bool] = lambda peer: False
+    # Whether this follower's release does not know one of these entries, which the leader has
+    # applied.  It gets a snapshot that includes them instead.
+    cannot_apply: Callable[[NodeID, list[Entry]], bool] = lambda peer, entries: False
 
     def __post_init__(self) -> None:
         invariant(self.node_id != NO_NODE, "a member has an id")

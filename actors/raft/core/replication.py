@@ -133,9 +133,9 @@ class Replication:
     def _send_append(self, peer: NodeID, progress: Progress, last_index: int) -> bool:
         """Send one APPEND; returns False if the follower may be sent no more.
 
-        A snapshot is sent instead if the entries are compacted. A follower that `skips_history`
-        cannot apply the addition of a replica, so it also gets a snapshot instead of the log's
-        beginning, and instead of such an addition that is applied here.
+        A snapshot is sent instead if the entries are compacted, or if the follower cannot apply one
+        that is applied here.  A follower that `skips_history` also gets a snapshot instead of the
+        log's beginning.
         Source: etcd-io/raft `maybeSendAppend`.
         """
         raft, log, config = self._raft, self._raft.log, self._raft.config
@@ -156,8 +156,7 @@ class Replication:
             limits = config.max_message_bytes, config.max_message_entries
             entries = log.slice(progress.next, last_index, *limits)
             size_bytes = log.size_bytes(before, before + len(entries))
-            may_skip = before < log.applied and config.skips_history(peer)
-            if may_skip and any(map(_adds_replica, entries[: log.applied - before])):
+            if before < log.applied and self._must_skip(peer, entries[: log.applied - before]):
                 self._send_snapshot(peer, progress)
                 return False
         # Nothing depends on the answer to a commit index alone, unless it commits a change of
@@ -182,6 +181,12 @@ class Replication:
         )
         progress.sent(len(entries), size_bytes, commit)
         return True
+
+    def _must_skip(self, peer: NodeID, applied: list[Entry]) -> bool:
+        config = self._raft.config
+        return config.cannot_apply(peer, applied) or (
+            config.skips_history(peer) and any(map(_adds_replica, applied))
+        )
 
     def _send_snapshot(self, peer: NodeID, progress: Progress) -> None:
         """Ask the driver for a snapshot at this index or a later one.

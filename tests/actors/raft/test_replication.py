@@ -113,6 +113,20 @@ def test_a_member_that_skips_history_gets_a_snapshot_for_a_replicas_addition(lea
     assert cluster[3].log.offset == (index if skips and learner == REPLICA else 0)
 
 
+@pytest.mark.parametrize("unknown", [b"a", b"b"])
+def test_a_member_gets_a_snapshot_for_an_entry_that_it_cannot_apply(unknown):
+    def cannot_apply(peer: int, entries) -> bool:
+        return peer == 3 and any(entry.data == unknown for entry in entries)
+
+    cluster = led_by_1(cannot_apply=cannot_apply)
+    cluster.partition([1, 2])
+    index = commit(cluster, b"a")
+    cluster.heal()
+    cluster.run(0.3)
+    assert cluster[3].log.applied == index
+    assert cluster[3].log.offset == (index if unknown == b"a" else 0)
+
+
 def test_a_new_member_that_skips_history_begins_with_a_snapshot():
     cluster = led_by_1(spares=[4], skips_history=lambda peer: peer == 4)
     index = cluster.propose_conf_change(1, add(4))

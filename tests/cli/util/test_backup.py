@@ -420,6 +420,10 @@ async def test_members_that_restore_separately_get_one_state_or_a_refusal(run, w
         return run("backup", "restore", world.directory, *flags)
 
     assert {begins(restore(name, "--revision=5")) for name in peers} == {5 + 10**9}
+    mark = tmp_path / f"a/member/jump-from-{5 + 10**9}"
+    assert mark.exists()
+    assert begins(restore("a", "--revision=5", f"--bump-revision={10**9}")) == 5 + 10**9
+    assert not mark.exists()
     assert "--join" in restore("a", "--at=1m-ago").err
     # Two members have started, and their history has begun.
     run(

@@ -76,12 +76,14 @@ async def test_the_revision_jumps_by_the_clock_and_says_so(snapshot, tmp_path, c
 
 @pytest.mark.slow
 @pytest.mark.parametrize("name", ["a", "b"])
-async def test_each_of_several_members_jumps_by_exactly_a_billion(snapshot, run, tmp_path, name):
+async def test_several_members_leave_the_clock_to_their_leader(snapshot, run, tmp_path, name):
     urls = {"a": "http://127.0.0.1:1", "b": "http://127.0.0.1:2"}
     flags = [f"--name={name}", f"--initial-advertise-peer-urls={urls[name]}"]
     flags += ["--initial-cluster=" + ",".join(map("=".join, urls.items()))]
     done = run("snapshot", "restore", snapshot, f"--data-dir={tmp_path}/data", *flags)
     assert "the revision jumps from 11 to 1000000011, " in done.err
+    assert "jumps again, by their leader's clock" in done.err
+    assert (tmp_path / "data/member/jump-from-1000000011").exists()
 
 
 @pytest.mark.slow

@@ -15,13 +15,13 @@ import trio
 from trioetcd.actors.apply.actor import MvccActor
 from trioetcd.actors.apply.alarms import DISKS, NOSPACE, Alarms
 from trioetcd.actors.apply.applier import Applier
-from trioetcd.actors.apply.operation import request_id
+from trioetcd.actors.apply.operation import have_jump, request_id
 from trioetcd.actors.auth.simple_tokens import SimpleTokens
 from trioetcd.actors.auth.tokens import JWTSettings, NoTokens
 from trioetcd.actors.backend.actor import BackendActor
 from trioetcd.actors.backend.backend import Backend
 from trioetcd.actors.cluster.membership import Membership
-from trioetcd.actors.cluster.versions import QUOTAS, Formats
+from trioetcd.actors.cluster.versions import JUMPS, QUOTAS, Formats
 from trioetcd.actors.lease.actor import Lessor
 from trioetcd.actors.lease.ended import EndedLeases
 from trioetcd.actors.lease.ids import START_BITS, IDGenerator
@@ -65,6 +65,7 @@ from trioetcd.server.integrity.repair import Repair
 from trioetcd.server.integrity.request_digests import RequestDigests
 from trioetcd.server.log_messages import ClusterLog
 from trioetcd.server.memory import without_collections
+from trioetcd.server.node.agreed_jump import AgreedJump, marked_revision
 from trioetcd.server.node.duties.monitor import Monitor
 from trioetcd.server.node.duties.timekeeper import Timekeeper
 from trioetcd.server.node.membership_effects import MembershipEffects
@@ -122,6 +123,7 @@ class Components:
         self._build_repair()
         self._build_healer()
         self._build_timekeeper()
+        self._build_agreed_jump()
         self.backup = self._make_backup()
 
     @property
@@ -172,6 +174,7 @@ class Components:
                 heartbeat_interval=settings.heartbeat_interval,
                 snapshot_bytes=self.rows.engine.size_in_use,
                 skips_history=partial(_skips_history, self.formats, self.membership),
+                cannot_apply=partial(_cannot_apply, self.formats),
                 may_send_unsynced=partial(_may_send_unsynced, self.membership),
                 has_room_for=self._has_room_for,
                 pre_vote=settings.pre_vote,
@@ -474,6 +477,19 @@ class Components:
             self.settings.election_timeout,
         )
 
+    def _build_agreed_jump(self) -> None:
+        self.agreed_jump = AgreedJump(
+            marked_revision(self.storage, self.state.applier),
+            self.raft.status,
+            self.membership,
+            self.formats,
+            self.mvcc,
+            self.reads,
+            self.proposals,
+            self.seams.unix_seconds,
+            self.log,
+        )
+
     def _make_backup(self) -> BackupActor | None:
         settings, storage, seams, status = self.settings, self.storage, self.seams, self.raft.status
         if seams.backup is None:
@@ -561,6 +577,11 @@ def _urls_of_other_members(settings: NodeSettings) -> tuple[str, ...]:
 def _skips_history(formats: Formats, membership: Membership, peer: NodeID) -> bool:
     """etcd would reject the additions of replicas as too many learners, and then panic."""
     return formats.of(peer) < QUOTAS and membership.last_serial(default=0) > 0
+
+
+def _cannot_apply(formats: Formats, peer: NodeID, entries: list[Entry]) -> bool:
+    """A restored member may start late, and with an earlier release than the others."""
+    return formats.of(peer) < JUMPS and have_jump(entries)
 
 
 def _may_send_unsynced(membership: Membership) -> bool:

@@ -15,6 +15,7 @@ from trioetcd.actors.raft.actor import RaftActor
 from trioetcd.server.api.pipeline.proposals import Proposals
 from trioetcd.server.api.pipeline.reads import Reads
 from trioetcd.server.config.node_settings import NodeSettings
+from trioetcd.server.node.agreed_jump import AgreedJump
 from trioetcd.server.node.duties.cluster_version import attributes, may_hold_3_4
 from trioetcd.server.node.root_user import RootSetup
 from trioetcd.server.peer.links import Links
@@ -43,6 +44,7 @@ class Publisher:
     reads: Reads
     proposals: Proposals
     root_setup: RootSetup
+    agreed_jump: AgreedJump
     log: Log
 
     async def publish(self) -> None:
@@ -75,6 +77,7 @@ class Publisher:
         if self.membership.members.keys() != {own}:
             await self.reads.current()  # the cluster's version decides the entry's form
         await self.root_setup.secure_new_cluster()  # once a member has published, it is not new
+        await self.agreed_jump.make()
         await self._let_leader_publish_first()
         v2 = may_hold_3_4(self.membership, self.links)
         urls = settings.client_urls or (() if self.membership.is_replica(own) else NOWHERE)

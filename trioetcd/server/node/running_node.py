@@ -101,6 +101,7 @@ class RunningNode:
             parts.reads,
             parts.proposals,
             _make_root_setup(parts),
+            parts.agreed_jump,
             log,
         )
         self.has_entered = trio.Event()  # set at the end of its startup

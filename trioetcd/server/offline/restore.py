@@ -45,10 +45,11 @@ from trioetcd.actors.mvcc.rows import FIRST_REVISION, parse_row_key, row_key
 from trioetcd.actors.raft.types import ConfState, HardState, Snapshot, SnapshotMetadata
 from trioetcd.actors.snapshot import files
 from trioetcd.actors.snapshot.transfer import store_all, store_rows
-from trioetcd.actors.wal.disk import Disk
+from trioetcd.actors.wal.disk import Disk, write_file
 from trioetcd.actors.wal.records import SnapshotRecord
 from trioetcd.actors.wal.writer import LogWriter
 from trioetcd.server.log_messages import member_fields
+from trioetcd.server.storage.data_directory import jump_mark
 from trioetcd.server.storage.leftovers import RESTORING
 from trioetcd.wire.net.dns import resolve_blocking
 from trioetcd.wire.pb import etcdserverpb
@@ -87,6 +88,13 @@ class RestoreTask:
     skip_hash_check: bool = False
     bump_revision: int | None = 0  # None: by `snapshot_jump`
     unix_seconds: float = 0.0  # the time of the restore, for that function
+    is_bump_default: bool = False  # `bump_revision` is a default that the caller has computed
+
+    @property
+    def jumps_at_startup(self) -> bool:
+        """Whether the members complete the jump together; see `node/agreed_jump.py`."""
+        is_default = self.bump_revision is None or self.is_bump_default
+        return is_default and len(parse_initial_cluster(self.initial_cluster)) > 1
 
 
 type Check = Callable[[], None]
@@ -169,6 +177,9 @@ def write_member(
         revision, bump = _fill(engine, source, members, task, check)
     if bump:
         log_jump(revision, bump, log)
+    if task.jumps_at_startup:
+        mark = f"{unfinished}/{jump_mark(revision + bump)}"
+        write_file(disk, mark, f"{mark}.tmp", [])
     with _owning_log(task, disk, remove_tree, log):
         before_rename(_write_log(task, members, disk, f"{unfinished}/snap"))
         disk.rename(unfinished, f"{task.data_dir}/member")

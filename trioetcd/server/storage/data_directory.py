@@ -2,12 +2,13 @@
 
 The layout is etcd's, with a few small files more:
 
-    member/wal         the log, unless --wal-dir puts it elsewhere
-    member/snap        the database, its link `db` (`actors/backend/database_link.py`), snapshots
-    member/log-end     how far the log was synced (`actors/wal/log_end.py`)
-    member/identity    the ids, and the origin of the history (`healing/identity.py`)
-    member/lease-ttls  the remaining TTLs of long leases (`lease_file.py`)
-    member/ID.joined   see `DataDirectory.record_join`
+    member/wal          the log, unless --wal-dir puts it elsewhere
+    member/snap         the database, its link `db` (`actors/backend/database_link.py`), snapshots
+    member/log-end      how far the log was synced (`actors/wal/log_end.py`)
+    member/identity     the ids, and the origin of the history (`healing/identity.py`)
+    member/lease-ttls   the remaining TTLs of long leases (`lease_file.py`)
+    member/ID.joined    see `DataDirectory.record_join`
+    member/jump-from-N  see `jump_mark`
 
 The small files describe the log and the database, and mean nothing without them.
 """
@@ -64,6 +65,11 @@ class Paths:
     @property
     def lease_ttls(self) -> str:
         return f"{self.member}/lease-ttls"
+
+
+def jump_mark(revision: int) -> str:
+    """The name of the empty file by which a restore asks for a jump; see `node/agreed_jump.py`."""
+    return f"jump-from-{revision}"
 
 
 @dataclass(frozen=True)

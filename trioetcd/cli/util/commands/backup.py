@@ -21,7 +21,13 @@ from trioetcd.cli.moments import Ago, format_time, parse_time
 from trioetcd.cli.pflag import Flag, Parsed
 from trioetcd.cli.util.archives import Moment, PointRequest, restored
 from trioetcd.cli.util.command import Command, Invocation
-from trioetcd.cli.util.commands.snapshot import RESTORE, checked_task, reserving, restore_file
+from trioetcd.cli.util.commands.snapshot import (
+    JUMPS_AGAIN,
+    RESTORE,
+    checked_task,
+    reserving,
+    restore_file,
+)
 from trioetcd.cli.util.interrupts import unwinding_on_signals
 from trioetcd.cli.util.messages.archive import (
     describe,
@@ -255,11 +261,14 @@ def run_restore(invocation: Invocation, amend: Callable[[Restored], None] = lamb
             amend(found)
             found.save(RealDisk(fsync=False), file, progress)
         record = partial(_record_ancestor, invocation.disk, found.chain.ancestor, progress)
-        restore_file(invocation, replace(task, snapshot=file, bump_revision=bump), record)
+        task = replace(task, bump_revision=bump, is_bump_default=task.bump_revision is None)
+        restore_file(invocation, replace(task, snapshot=file), record)
     invocation.print(
         f"restored revision {revision} of timeline {history} to {task.data_dir}, which begins at "
         f"revision {revision + bump}\n"
     )
+    if task.jumps_at_startup:
+        progress.note(JUMPS_AGAIN)
     if len(members) > 1:
         progress.note("restore the same point on every member before you start any of them")
 

@@ -58,11 +58,12 @@ RESTORE = {
     "bump-revision": Flag(
         0,
         "How much to increase the revision; 0 keeps the revision and the history (default: by the "
-        "clock and at least a billion for one member, exactly a billion for several)",
+        "clock, and at least a billion)",
         kind="uint",
     ),
     "mark-compacted": Flag(True, "Mark the increased revision as compacted; false: no jump"),
 }
+JUMPS_AGAIN = "before the members serve clients, the revision jumps again, by their leader's clock"
 
 
 def status(invocation: Invocation) -> None:
@@ -113,11 +114,14 @@ def restore_snapshot(invocation: Invocation) -> None:
     with reserving(invocation, task), _restore_errors(path), as_snapshot(path) as file:
         revision, bump = restore_file(invocation, replace(task, snapshot=file))
     if task.bump_revision is None:
+        check = (
+            "check that clients have seen no higher one, as after an earlier restore or "
+            "--force-new-cluster"
+        )
         _log().info(
             f"the revision jumps from {revision} to {revision + bump}, and earlier revisions are "
-            "marked as compacted; check that clients have seen no higher one, as after an earlier "
-            "restore or --force-new-cluster; the snapshot file keeps its history, and "
-            "--bump-revision=0 restores the exact state"
+            f"marked as compacted; {JUMPS_AGAIN if task.jumps_at_startup else check}; the snapshot "
+            "file keeps its history, and --bump-revision=0 restores the exact state"
         )
 
 

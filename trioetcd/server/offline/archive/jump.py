@@ -20,7 +20,8 @@ def archive_jump(
     jump is only checked; 0 keeps the revision.
 
     An earlier attempt may have served clients without reaching the archive, so the time decides.
-    Members that restore separately must agree, so for them only the archive does.
+    Members that restore separately must agree, so for them only the archive does, until their
+    leader jumps by its clock.
 
     Raises:
         JumpTooSmall, ClockBeforeEnd, AlreadyRestored

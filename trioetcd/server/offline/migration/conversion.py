@@ -22,7 +22,7 @@ from pathlib import Path
 from google.protobuf.message import DecodeError
 
 from trioetcd.actors.apply.applier import DOWNGRADE_VERSION_TEST
-from trioetcd.actors.apply.operation import FIELDS, NAMES, Malformed, change_quotas, unwrap
+from trioetcd.actors.apply.operation import FIELDS, NAMES, Malformed, are_beyond_etcd, unwrap
 from trioetcd.actors.apply.v2_request import apply_v2, v2_of
 from trioetcd.actors.backend.buckets import (
     ALARM,
@@ -457,7 +457,7 @@ def unreadable(entries: Iterable[Entry], version: Version) -> Iterator[tuple[int
         except (Malformed, DecodeError) as error:
             yield entry.index, str(error)
             continue
-        is_unknown = kind not in NAMES or change_quotas([entry])
+        is_unknown = kind not in NAMES or are_beyond_etcd([entry])
         if is_unknown or (version < (3, 5, 0) and kind in _SINCE_3_5):
             yield entry.index, NAMES.get(kind, f"request {kind}")
         elif kind == _VERSION and parse_version(_version_in(payload)) > version:

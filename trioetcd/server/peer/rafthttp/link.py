@@ -12,7 +12,7 @@ from dataclasses import replace
 
 import trio
 
-from trioetcd.actors.apply.operation import change_quotas
+from trioetcd.actors.apply.operation import are_beyond_etcd
 from trioetcd.actors.cluster.versions import is_below
 from trioetcd.actors.kernel import ActorStopped
 from trioetcd.actors.raft.types import DeclineReason, Message, MessageType, NodeID
@@ -92,7 +92,7 @@ class EtcdLink(MemberLink):
                 self._is_sending_snapshot = True
                 self._snapshots_in.send_nowait(message)
             return
-        if is_append and change_quotas(message.entries):  # etcd cannot apply them
+        if is_append and are_beyond_etcd(message.entries):
             self._settings.raft.unreachable(self.peer)
             return
         stream = self._streams.get(APPENDS) if is_append else None

@@ -1,0 +1,103 @@
+"""Members that are restored separately agree on their revision, whichever releases they run."""
+
+from pathlib import Path
+
+import pytest
+import trio
+
+from tests.interop.processes import running, serve_command
+from tests.interop.snapshots import run, save
+from tests.promises.members import client_of, replace, said
+from tests.system.cluster import Cluster, Member, cluster_of
+from trioetcd.actors.mvcc.revision_jump import BUMP, CLOCK_REVISIONS
+from trioetcd.server.node.agreed_jump import JUMPED, LEFT_OUT
+
+pytestmark = pytest.mark.realtime
+
+
+@pytest.fixture(scope="module")
+def snapshot(tmp_path_factory: pytest.TempPathFactory) -> Path:
+    home = tmp_path_factory.mktemp("saved")
+    with running("trioetcd", home) as server:
+        server.etcdctl("put", "kept", "1")
+        return save(server, home / "snapshot.db")
+
+
+async def restore(cluster: Cluster, snapshot: Path, *kinds: str) -> list[Member]:
+    """Stop the members, and restore each with the command of a release."""
+    members = list(cluster.members.values())
+    listed = ",".join(f"{one.name}={one.peer_url}" for one in members)
+    for member, kind in zip(members, kinds, strict=True):
+        await member.end()
+        member.wipe()
+        flags = (
+            f"--name={member.name}",
+            f"--data-dir={member.home / 'data'}",
+            f"--initial-cluster={listed}",
+            f"--initial-advertise-peer-urls={member.peer_url}",
+        )
+        program = serve_command(kind)[:-1]
+        words = (*program, "util", "snapshot", "restore", str(snapshot), *flags)
+        await trio.to_thread.run_sync(run, *words)
+    return members
+
+
+def start(cluster: Cluster, kind: str, *members: Member) -> None:
+    cluster.kind = kind
+    for member in members:
+        member.start()
+
+
+async def write(cluster: Cluster) -> int:
+    """Write through each running member, and return the revision at which all have arrived."""
+    await cluster.leader()
+    for member in cluster.running:
+        async with client_of(member) as client:
+            assert (await client.get("kept")).value == b"1"
+            await client.put("token", "")
+    revision, _ = await cluster.alike()
+    return revision
+
+
+async def test_the_last_release_joins_late_and_continues_after_the_jump(
+    last_release: str, snapshot: Path, tmp_path: Path
+):
+    async with cluster_of("trioetcd", tmp_path) as cluster:
+        late, *early = await restore(cluster, snapshot, last_release, "trioetcd", "trioetcd")
+        start(cluster, "trioetcd", *early)
+        first = await write(cluster)
+        assert first in CLOCK_REVISIONS
+        assert sum(member.log.count(JUMPED) for member in early) == 1
+        start(cluster, last_release, late)
+        assert await write(cluster) == first + 3
+        for member in early:
+            await replace(cluster, member, last_release)
+        assert await write(cluster) == first + 6
+
+
+async def test_the_jump_is_left_out_next_to_a_voter_of_the_last_release(
+    last_release: str, snapshot: Path, tmp_path: Path
+):
+    async with cluster_of("trioetcd", tmp_path) as cluster:
+        new, old, late = await restore(cluster, snapshot, "trioetcd", "trioetcd", "trioetcd")
+        old.flags = ["--election-timeout=10000", "--initial-election-tick-advance=false"]  # follows
+        start(cluster, "trioetcd", new)
+        start(cluster, last_release, old)
+        await said(new, LEFT_OUT)
+        assert await write(cluster) == BUMP + 4
+        old.flags = []
+        await replace(cluster, old, "trioetcd")
+        start(cluster, "trioetcd", late)
+        assert await write(cluster) == BUMP + 7
+
+
+async def test_an_upgrade_of_a_restored_cluster_causes_no_jump(
+    last_release: str, snapshot: Path, tmp_path: Path
+):
+    async with cluster_of("trioetcd", tmp_path) as cluster:
+        members = await restore(cluster, snapshot, "trioetcd", "trioetcd", "trioetcd")
+        start(cluster, last_release, *members)
+        assert await write(cluster) == BUMP + 5
+        for member in members:
+            await replace(cluster, member, "trioetcd")
+        assert await write(cluster) == BUMP + 8
