@@ -70,22 +70,25 @@ async def test_the_last_release_joins_late_and_continues_after_the_jump(
         assert sum(member.log.count(JUMPED) for member in early) == 1
         start(cluster, last_release, late)
         assert await write(cluster) == first + 3
+        assert not any(LEFT_OUT in member.log for member in early)
         for member in early:
             await replace(cluster, member, last_release)
         assert await write(cluster) == first + 6
 
 
+@pytest.mark.parametrize("is_leader_old", [False, True])
 async def test_the_jump_is_left_out_next_to_a_voter_of_the_last_release(
-    last_release: str, snapshot: Path, tmp_path: Path
+    last_release: str, snapshot: Path, tmp_path: Path, is_leader_old: bool
 ):
     async with cluster_of("trioetcd", tmp_path) as cluster:
         new, old, late = await restore(cluster, snapshot, "trioetcd", "trioetcd", "trioetcd")
-        old.flags = ["--election-timeout=10000", "--initial-election-tick-advance=false"]  # follows
+        follower = new if is_leader_old else old
+        follower.flags = ["--election-timeout=10000", "--initial-election-tick-advance=false"]
         start(cluster, "trioetcd", new)
         start(cluster, last_release, old)
         await said(new, LEFT_OUT)
         assert await write(cluster) == BUMP + 4
-        old.flags = []
+        follower.flags = []
         await replace(cluster, old, "trioetcd")
         start(cluster, "trioetcd", late)
         assert await write(cluster) == BUMP + 7

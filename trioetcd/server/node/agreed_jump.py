@@ -33,8 +33,8 @@ from trioetcd.wire.support.log import Log
 
 JUMPED = "the revision of the restored cluster has jumped, and earlier revisions are compacted"
 LEFT_OUT = (
-    "the revision of the restored cluster cannot jump by the clock, because a voter runs an "
-    "earlier release; check that clients have seen no higher revision"
+    "the revision of the restored cluster has not jumped by the clock, because a voter runs an "
+    "earlier release or was restored by one; check that clients have seen no higher revision"
 )
 
 
@@ -66,12 +66,16 @@ class AgreedJump:
 
     async def make(self) -> None:
         """Make the jump, or wait for the leader's.  After an EtcdError, call this again."""
+        if self.restored is None:
+            return
         while self._is_due() and not self.status.is_leader:
             await self._next_entry()  # a new leader appends one, too
         if self._is_due():
             await self.reads.current()  # the log may have the jump of a former leader
-        if self.restored is not None and self._is_due():
+        if self._is_due() and not self._has_voter_of_earlier_release():
             await self._propose(self.restored)
+        if self.mvcc.applier.store.compact_revision == self.restored:
+            self.log.warning(LEFT_OUT, revision=self.restored)
 
     async def then(self, duty: Duty, term: int) -> None:
         """Begin a leader's duty once the revision will not jump any more."""
@@ -85,12 +89,12 @@ class AgreedJump:
     async def _next_entry(self) -> None:
         await self.mvcc.wait_applied(self.mvcc.applier.store.backend.applied_index + 1)
 
+    def _has_voter_of_earlier_release(self) -> bool:
+        """A leader knows the formats of its quorum, so those that it may miss are a minority."""
+        known = self.formats.last_known(voter.id for voter in self.membership.voters)
+        return any(version < JUMPS for version in known.values())
+
     async def _propose(self, restored: int) -> None:
-        voters = {voter.id: voter.name for voter in self.membership.voters}
-        known = self.formats.last_known(voters)
-        if earlier := [voters[voter] for voter, version in known.items() if version < JUMPS]:
-            self.log.warning(LEFT_OUT, voters=earlier, revision=restored)
-            return
         revision = restored + jump_by_clock(restored, self.unix_seconds())
         jump = etcdserverpb.RevisionJump(restored=restored, revision=revision).SerializeToString()
         reached, _ = await self.proposals.propose_as_leader("revision_jump", jump, self.status.term)
