@@ -7,13 +7,6 @@ from pathlib import Path
 
 ROOT = Path(__file__).resolve().parent.parent.parent
 PACKAGES = ("wire", "actors", "trioetcd")
-CONCEPTS = tuple(
-    sorted(
-        path.name
-        for path in (ROOT / "actors").iterdir()
-        if path.is_dir() and path.name not in ("kernel", "__pycache__")
-    )
-)
 
 
 @cache

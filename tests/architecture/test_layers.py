@@ -8,7 +8,6 @@ from pathlib import Path
 import pytest
 
 from tests.architecture.source import (
-    CONCEPTS,
     ROOT,
     imported_files,
     imports_any,
@@ -16,6 +15,11 @@ from tests.architecture.source import (
     sources,
 )
 
+CONCEPTS = sorted(
+    path.name
+    for path in (ROOT / "actors").iterdir()
+    if path.is_dir() and path.name not in ("kernel", "__pycache__")
+)
 KERNEL_MAY_IMPORT = {Path("wire/support/invariant.py")}  # a tool, not a layer
 # The backup actor has several tasks, which would be too much for its `actor.py`.
 BACKUP_TASKS = {
