@@ -281,6 +281,8 @@ async def test_a_restored_member_verifies_before_and_after_its_first_run(run, da
     async with open_node(NodeSettings(data_dir=restored)) as node, node.client() as client:
         await client.put("a/1", "later")
         await client.delete("a/2")
+        await client.auth.status()  # these are entries too, but change nothing
+        await client.auth.users()
     done = run("verify", restored)
     assert (done.status, done.err) == (0, "")
     assert "2 rows since revision" in done.out

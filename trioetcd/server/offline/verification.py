@@ -268,7 +268,7 @@ STEP_ENTRIES = 10_000  # that are applied at once
 GUESSES = 8  # guesses of the revision at a snapshot
 # Buckets whose present rows are in the base.
 _UNCHANGED_BUCKETS = (*USERS, CLUSTER, MEMBERS, MEMBERS_REMOVED)
-_AUTH_REQUEST = "auth_"
+_AUTH_REQUEST, _READS = "auth_", ("_status", "_get", "_list")  # how their names begin and end
 
 
 class _LogReplay:
@@ -301,7 +301,7 @@ class _LogReplay:
         self, entries: list[Entry], conf_state: ConfState, report: DirectoryReport
     ) -> None:
         requests = {name for entry in entries for name in _requests(entry)}
-        if any(name.startswith(_AUTH_REQUEST) for name in requests - {"authenticate"}):
+        if any(name.startswith(_AUTH_REQUEST) and not name.endswith(_READS) for name in requests):
             report.replay = NotReplayed.USERS_CHANGED
             return
         if requests & {"quota_set", "quota_remove"}:
