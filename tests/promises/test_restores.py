@@ -1,5 +1,6 @@
 """Members that are restored separately agree on their revision, whichever releases they run."""
 
+import signal
 from pathlib import Path
 
 import pytest
@@ -74,6 +75,9 @@ async def test_the_last_release_joins_late_and_continues_after_the_jump(
         for member in early:
             await replace(cluster, member, last_release)
         assert await write(cluster) == first + 6
+        await early[0].end(signal.SIGTERM)
+        verify = (*serve_command("trioetcd")[:-1], "util", "verify", str(early[0].home / "data"))
+        assert "rows since revision" in (await trio.to_thread.run_sync(run, *verify)).stdout
 
 
 @pytest.mark.parametrize("is_leader_old", [False, True])

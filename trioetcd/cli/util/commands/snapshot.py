@@ -63,7 +63,10 @@ RESTORE = {
     ),
     "mark-compacted": Flag(True, "Mark the increased revision as compacted; false: no jump"),
 }
-JUMPS_AGAIN = "before the members serve clients, the revision jumps again, by their leader's clock"
+JUMPS_AGAIN = (
+    "that is only the first step: before the members serve clients, the revision jumps again, by "
+    "their leader's clock"
+)
 
 
 def status(invocation: Invocation) -> None:
