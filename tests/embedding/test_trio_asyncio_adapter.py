@@ -44,7 +44,8 @@ async def test_a_protocol_runs_in_the_context_that_opened_its_connection():
             self.seen = asyncio.Future()
 
         def data_received(self, data):
-            self.seen.set_result(asyncio.Task(current_request(), eager_start=True))
+            loop = asyncio.get_running_loop()  # Python 3.14.6 starts no task eagerly without it
+            self.seen.set_result(asyncio.Task(current_request(), loop=loop, eager_start=True))
 
     async def current_request():
         return request.get()

@@ -22,13 +22,15 @@ def write(files: dict[str, str]) -> None:
     for name, text in files.items():
         (path := Path(name)).parent.mkdir(parents=True, exist_ok=True)
         if text.startswith("-> "):
+            if os.name == "nt":
+                pytest.skip("needs symbolic links")
             path.symlink_to(text.removeprefix("-> "))
         else:
             path.write_text(text)
 
 
 def found(*arguments: str) -> list[str]:
-    return [one.name for one in read_files(arguments, BytesIO())]
+    return [one.name.replace(os.sep, "/") for one in read_files(arguments, BytesIO())]
 
 
 def united(*texts: str, **options):
@@ -48,7 +50,6 @@ def test_a_checkout_stands_for_its_visible_yaml_and_json_files():
         "yaml",
     ]
     write(dict.fromkeys([*wanted, *(f"d/{name}" for name in others)], ""))
-    write({"d/.#a.yaml": "-> an editor's lock"})
     assert found("d") == found("d/") == wanted
     assert found("d/.github", "d/README.md") == ["d/.github/ci.yml", "d/README.md"]
 
@@ -61,6 +62,7 @@ def test_the_files_of_a_config_map_are_read_once():
 
 def test_a_file_with_several_names_is_read_once_and_a_cycle_ends():
     write({"d/a.yaml": "", "d/b.yaml": "-> a.yaml", "d/sub/up": "-> ..", "d/sub/self": "-> ."})
+    write({"d/.#a.yaml": "-> an editor's lock"})
     assert found("d", "-", "./d/a.yaml", "d", "-") == ["d/a.yaml", "standard input"]
 
 
@@ -71,7 +73,7 @@ def test_a_file_with_several_names_is_read_once_and_a_cycle_ends():
         ({"d/a.yaml": "", "d/b.yaml": "-> gone"}, "cannot read d/b.yaml: No such file"),
         ({"d/a.yaml": "", "d/team": "-> gone"}, "cannot read d/team: No such file"),
         ({"d/a.yaml": "-> a.yaml"}, "cannot read d/a.yaml: Too many levels"),
-        ({"d/a.yaml": "", "d/b.yaml": " " * (1 << 20) + "x"}, "cannot read d/b.yaml: larger"),
+        ({"d/a.yaml": "", "d/b.yaml": " " * (1 << 20) + "x"}, "cannot read d.b.yaml: larger"),
         ({"d/a.yaml": f"-> {os.devnull}"}, "cannot read d/a.yaml: not a regular file"),
         ({}, "cannot read d: No such file"),
     ],
