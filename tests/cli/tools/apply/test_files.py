@@ -1,6 +1,7 @@
 """Several files and directories as one plan."""
 
 import os
+import re
 from io import BytesIO
 from pathlib import Path
 
@@ -73,7 +74,10 @@ def test_a_file_with_several_names_is_read_once_and_a_cycle_ends():
         ({"d/a.yaml": "", "d/b.yaml": "-> gone"}, "cannot read d/b.yaml: No such file"),
         ({"d/a.yaml": "", "d/team": "-> gone"}, "cannot read d/team: No such file"),
         ({"d/a.yaml": "-> a.yaml"}, "cannot read d/a.yaml: Too many levels"),
-        ({"d/a.yaml": "", "d/b.yaml": " " * (1 << 20) + "x"}, "cannot read d.b.yaml: larger"),
+        (
+            {"d/a.yaml": "", "d/b.yaml": " " * (1 << 20) + "x"},
+            f"cannot read d{re.escape(os.sep)}b.yaml: larger",
+        ),
         ({"d/a.yaml": f"-> {os.devnull}"}, "cannot read d/a.yaml: not a regular file"),
         ({}, "cannot read d: No such file"),
     ],
