@@ -185,7 +185,8 @@ class Services:
         settings, membership, links = parts.settings, parts.membership, parts.links
         yield partial(let_leases_expire, parts.lessor, parts.core, parts.mvcc)
         if parts.backup is not None:
-            yield partial(parts.agreed_jump.then, parts.backup.lead)  # no timeline has a jump
+            # It waits, so that a restore's jump cannot fall into the middle of a timeline.
+            yield partial(parts.agreed_jump.then, parts.backup.lead)
         yield VersionDuty(parts.member_id, membership, links, parts.proposals, parts.log).run
         yield partial(
             promote_learners, membership, parts.core.status, links, parts.formats, self.promotions
