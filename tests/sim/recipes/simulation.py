@@ -69,6 +69,8 @@ class RecipeScenario:
         episodes = rng.choices(
             list(EPISODES), (3, 5, 3, 2, 1, 1, 3, 1), k=rng.choice((0, 1, 1, 1, 2, 2, 2))
         )
+        if self.members == 1:
+            episodes = [name for name in episodes if name not in NEED_THREE_MEMBERS]
         needs_three = NEED_THREE_MEMBERS.intersection(self.faults or episodes)
         drawn = RecipeScenario(
             members=3 if needs_three or rng.random() < 0.05 else 1,
