@@ -16,19 +16,18 @@ Source: etcd client/v3/concurrency/stm.go.
 
 import inspect
 import random
-from collections.abc import AsyncIterator, Awaitable, Callable, Hashable
-from contextlib import AsyncExitStack, asynccontextmanager
+from collections.abc import Awaitable, Callable, Hashable
+from contextlib import ExitStack
 from datetime import timedelta
 from functools import cached_property
 from typing import Literal, get_args
-from weakref import WeakValueDictionary
 
 import trio
 
 from trioetcd.client.errors import Conflict
 from trioetcd.client.kv import KV
 from trioetcd.client.proxy_decorators import Arguments, takes
-from trioetcd.client.recipes.conflicts import MAX_ATTEMPTS, conflict_pause
+from trioetcd.client.recipes.conflicts import MAX_ATTEMPTS, RetryOrder, Turn, conflict_pause
 from trioetcd.client.recipes.counter import Counters, Increment
 from trioetcd.client.txn import Condition, Operation, delete, get, key, put
 from trioetcd.client.values import (
@@ -54,7 +53,6 @@ repeatable-reads       Each key is read at the revision that is current when it 
                        The function runs again if a key that it has read has changed.
 read-committed         Nothing is checked, so the function never runs again.
 """
-LOCK_WAIT_SECONDS = 10.0  # at most, to wait for earlier tasks before trying anyway
 
 
 class STM:
@@ -195,35 +193,6 @@ class STM:
         return conditions
 
 
-class RetryOrder:
-    """Lets tasks of one client that had a conflict about a key try again one at a time, in order.
-
-    So each needs two or three attempts, however many compete, and none is overtaken.  Conflicts
-    with other clients are only avoided by random pauses.
-    """
-
-    def __init__(self) -> None:
-        self._locks: WeakValueDictionary[bytes, trio.Semaphore] = WeakValueDictionary()
-
-    @asynccontextmanager
-    async def at(self, key: bytes, seconds: float) -> AsyncIterator[bool]:
-        """Wait for the key's lock, and yield whether another task had it.
-
-        The wait ends after `seconds`, because in an outage each earlier task takes that long to
-        fail.  It always has a limit, since an STM may run inside another.
-        """
-        lock = self._locks.setdefault(key, trio.Semaphore(1))
-        was_taken, is_ours = not lock.value, False
-        with trio.move_on_after(min(seconds, LOCK_WAIT_SECONDS)):
-            await lock.acquire()
-            is_ours = True
-        try:
-            yield was_taken
-        finally:
-            if is_ours:
-                lock.release()
-
-
 class TransactionalKV(KV):
     """`KV` with the calls that read, write, and try again after a conflict."""
 
@@ -312,7 +281,8 @@ async def run_stm[T](
     if isolation not in get_args(Isolation):
         raise ValueError(f"isolation must be {' or '.join(get_args(Isolation))}, not {isolation}")
     known: dict[bytes, Listing] = {}
-    async with AsyncExitStack() as stack:
+    turn: Turn | None = None
+    with ExitStack() as stack:
         for attempt in range(attempts):
             stm = STM(client, isolation, known)
             try:
@@ -330,17 +300,20 @@ async def run_stm[T](
                 known = {}
                 continue
             changed = await stm._commit()
+            if turn is not None:
+                turn.note_response()
             if changed is None:
                 return result
             known = changed
             # After its first conflict, the call waits for its turn among this client's tasks, and
             # keeps that turn.  Later conflicts are with other clients, and get a random pause.
-            if attempt:
+            if turn is not None:
                 await trio.sleep(conflict_pause(attempt + 1, rng))
                 if len(known) == 1:  # a busy key has changed again, and is cheap to read
                     known = {}
             else:
-                turn = retry_order.at(stm._conflicting_key(changed), client._endpoints.timeout)
-                if await stack.enter_async_context(turn):
+                turn = retry_order.join(stm._conflicting_key(changed))
+                stack.callback(turn.leave)
+                if await turn.wait(client._endpoints.timeout):
                     known = {}  # outdated after the wait
     raise Conflict(attempts)
