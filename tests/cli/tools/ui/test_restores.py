@@ -96,6 +96,23 @@ async def test_a_key_that_a_restore_has_changed_gets_a_notice(page: Page, member
     await page.shows("Live; 1 change")
 
 
+async def test_an_edit_of_a_lost_version_leads_to_the_present_value(page: Page, member: Server):
+    await put(member, "k", "kept")
+    snapshot = await trio.to_thread.run_sync(save_snapshot, member)
+    await put(member, "k", "lost", "lost too")
+    await go(page, "/c/default/keys?key=k")
+    await page.click("button", "Edit")
+    await page.write("textarea", "edited")
+    await trio.to_thread.run_sync(start_anew, member, snapshot)
+    await page.click("button", "Save")
+    await page.shows("older than the page has shown")
+    await page.shows("See the present value")
+    link = await page.run("main.querySelector('.said a').getAttribute('href')")
+    await page.click("button", "Cancel")
+    await go(page, link)
+    await page.until("main.querySelector('pre')?.innerText == 'kept'")
+
+
 async def test_a_quiet_watch_has_no_gap_after_a_compaction_and_a_restart(page: Page, member):
     await go(page, "/c/default/watch?prefix=quiet/")
     await page.shows("Live; 0 changes")

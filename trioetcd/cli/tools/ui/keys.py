@@ -312,6 +312,8 @@ async def _change(
         text = "This key already exists."
     elif kv.value == value:
         text = f"The key already has this value, since revision {kv.mod_revision}."
+    elif kv.mod_revision < revision:
+        text = "The key is older than the page has shown, as after a restore."
     raise Refusal(HTTPStatus.CONFLICT, text, {"conflict": facts_of(kv)})
 
 

@@ -211,7 +211,9 @@ function confirmDelete(place, told, body) {
 function conflictButtons(error, place, base, label, again) {
   const now = error.told.conflict;
   if (!now) return [];
-  const seen = el("a", { class: "button small", target: "_blank", href: address(place.cluster, "keys", { prefix: place.prefix, key: now.key, tab: "history", old: base, new: now.revision }) }, "See what has changed");
+  const isLost = now.revision <= base; // so the store no longer has the version that was shown
+  const view = isLost ? {} : { tab: "history", old: base, new: now.revision };
+  const seen = el("a", { class: "button small", target: "_blank", href: address(place.cluster, "keys", { prefix: place.prefix, key: now.key, ...view }) }, isLost ? "See the present value" : "See what has changed");
   return [seen, actionButton({ class: "small danger", onclick: () => again(now) }, label)];
 }
 
