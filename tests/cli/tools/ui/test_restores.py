@@ -96,6 +96,23 @@ async def test_a_key_that_a_restore_has_changed_gets_a_notice(page: Page, member
     await page.shows("Live; 1 change")
 
 
+async def test_another_cluster_at_a_higher_revision_gets_a_notice(page: Page, member: Server):
+    await put(member, "k", "of the other cluster")
+    await put(member, "elsewhere", *"12345")
+    snapshot = await trio.to_thread.run_sync(save_snapshot, member)
+    await trio.to_thread.run_sync(start_anew, member)
+    await put(member, "k", "old")
+    await go(page, "/c/default/keys?key=k")
+    await page.until("main.querySelector('pre').innerText == 'old'")
+    await put(member, "k", "older")
+    await page.shows("This key has changed")  # so its watch has begun
+    no_jump = ["--bump-revision=0"] * (member.kind == "trioetcd")
+    await trio.to_thread.run_sync(
+        start_anew, member, snapshot, "--initial-cluster-token=b", *no_jump
+    )
+    await page.shows("This key may have changed")
+
+
 async def test_an_edit_of_a_lost_version_leads_to_the_present_value(page: Page, member: Server):
     await put(member, "k", "kept")
     snapshot = await trio.to_thread.run_sync(save_snapshot, member)

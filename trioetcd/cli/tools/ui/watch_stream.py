@@ -1,6 +1,7 @@
 """Streams the changes of many keys and prefixes to a page, in one response.
 
-A watch waits through an outage in silence, so a small read tells whether the cluster still serves.
+A watch waits through an outage in silence, so a small read tells whether the cluster still serves,
+and whether another cluster has replaced it.
 """
 
 import json
@@ -27,9 +28,10 @@ from trioetcd.cli.tools.ui.protocol import (
     text_of,
 )
 from trioetcd.client import Event, WatchCompacted
-from trioetcd.client.values import ALL, prefix_range
+from trioetcd.client.values import prefix_range
 from trioetcd.client.watch import RevisionWentBack, Watch
 from trioetcd.wire.errors import EtcdError, PermissionDenied, UserEmpty
+from trioetcd.wire.pb.etcdserverpb import RangeRequest, RangeResponse
 from trioetcd.wire.support.tasks import background_tasks
 
 MAX_WATCHES = 100  # watches of one page
@@ -51,6 +53,7 @@ class Wanted:
     prefix: bytes | None  # None for a single key
     revision: int  # it advances with the events that were sent
     has_records: bool
+    has_had_gap: bool = False  # since the last response to a probe
 
     @classmethod
     def parse(cls, number: int, text: str) -> Wanted:
@@ -77,26 +80,33 @@ async def watch(cluster: Cluster, query: Query, send_line: Send) -> None:
         raise Refusal(HTTPStatus.BAD_REQUEST, f"a request must have 1 to {MAX_WATCHES} watches")
     sending, receiving = trio.open_memory_channel[JSONObject](0)
     async with trio.open_nursery() as nursery:
-        nursery.start_soon(_probe, cluster, sending.send)
+        nursery.start_soon(_probe, cluster, wanted, sending.send)
         for one in wanted:
             nursery.start_soon(_follow, cluster, one, sending.send)
         async for payload in receiving:
             await send_line(payload)
 
 
-async def _probe(cluster: Cluster, send: Send) -> None:
-    outage = ""
+async def _probe(cluster: Cluster, wanted: list[Wanted], send: Send) -> None:
+    request = RangeRequest(key=wanted[0].key, keys_only=True)
+    outage, known_id = "", 0
     while True:
-        await trio.sleep(PROBE_SECONDS)
         previous, outage = outage, ""
         try:
             # A denial is a response too.
-            with suppress(PermissionDenied, UserEmpty), cluster.session.limit():
-                await cluster.client.range(ALL, b"", keys_only=True)
+            with suppress(PermissionDenied, UserEmpty):
+                found = await cluster.session.call("/etcdserverpb.KV/Range", request, RangeResponse)
+                shown_id = found.header.cluster_id or known_id  # a proxy may not name it
+                for one in wanted:
+                    if known_id not in (0, shown_id) and not one.has_had_gap:
+                        await send({"watch": one.number, "gap": one.revision})
+                    one.has_had_gap = False
+                known_id = shown_id
         except (EtcdError, CommandFailed) as error:
             outage = str(refusal_of(error))
         if outage or previous:
             await send({"outage": outage})
+        await trio.sleep(PROBE_SECONDS)
 
 
 async def _follow(cluster: Cluster, wanted: Wanted, send: Send) -> None:
@@ -108,6 +118,7 @@ async def _follow(cluster: Cluster, wanted: Wanted, send: Send) -> None:
         except WatchCompacted as gap:
             has_gone_back = isinstance(gap, RevisionWentBack)
             if has_gone_back or gap.compact_revision > wanted.revision:
+                wanted.has_had_gap = True
                 await send({"watch": wanted.number, "gap": gap.compact_revision})
                 wanted.revision = gap.compact_revision + has_gone_back
         except (EtcdError, Refusal) as error:
