@@ -157,6 +157,6 @@ async def test_a_simulation_inside_a_run_is_refused():
 
 
 def test_a_release_of_trio_that_schedules_otherwise_is_refused(monkeypatch):
-    monkeypatch.delattr("trio._core._run.Deadlines.add")
+    monkeypatch.delattr("trio._core._run.Deadlines")  # runs on other threads keep their instance
     with pytest.raises(RuntimeError, match="cannot repeat a simulation from its seed with Trio"):
         simulate(trio.sleep, seed=1)
