@@ -158,8 +158,8 @@ def test_the_table_of_interfaces_is_that_of_the_manual(run, monkeypatch: pytest.
     monkeypatch.setattr(servers, "_compile", lambda tree: None)
     monkeypatch.setattr(servers, "checkout", lambda commit, parent: parent)
     monkeypatch.setattr(interfaces, "JOBS", [job._replace(run=seconds) for job in interfaces.JOBS])
+    assert shapes(run("interfaces"))[0] in shapes(MANUAL)
     printed = run("interfaces --baseline=0.13.0")
-    assert shapes(printed)[0] in shapes(MANUAL)
     assert "| `ctl get` of one key | etcdctl | 1,000 | 2,000 | 0.50 | 0.25 | 0.50 |" in printed
 
 
